@@ -5,7 +5,7 @@ use raft_state::{ForcedQuorumReason, Incarnation};
 use types::{NodeId, Revision};
 
 use crate::support::backup::Backup;
-use crate::support::{LoopbackCluster, eventually, wait_for_next_second};
+use crate::support::{LoopbackCluster, eventually, wait_until_clock_passes};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -150,8 +150,8 @@ async fn roll_back_node_b(
     let member = status.member(B).and_then(|member| member.incarnation);
 
     meanwhile(&mut lab).await;
+    wait_until_clock_passes(lab.stored_incarnation(B) - skipped_incarnations).await;
     old.restore();
-    wait_for_next_second().await;
     lab.partition();
     lab.start(B).await;
     for _ in 1..starts {

@@ -46,17 +46,22 @@ impl Backup {
     }
 }
 
+fn read_incarnation(path: &Path) -> u32 {
+    let text = std::fs::read_to_string(path).unwrap();
+    text.trim().parse().unwrap()
+}
+
 impl LoopbackCluster {
+    /// The incarnation of a member's latest start.
+    pub(crate) fn stored_incarnation(&self, id: NodeId) -> u32 {
+        read_incarnation(&self.data_dir(id).join("incarnation"))
+    }
+
     /// Adds `count` to the stored incarnation of a stopped member, so that its next one is ahead of its clock.
     pub(crate) fn advance_incarnation(&self, id: NodeId, count: u32) {
         for directory in ["", "control"] {
             let noted = self.data_dir(id).join(directory).join("incarnation");
-            let incarnation: u32 = std::fs::read_to_string(&noted)
-                .unwrap()
-                .trim()
-                .parse()
-                .unwrap();
-            std::fs::write(&noted, format!("{}\n", incarnation + count)).unwrap();
+            std::fs::write(&noted, format!("{}\n", read_incarnation(&noted) + count)).unwrap();
         }
     }
 

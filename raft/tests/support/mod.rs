@@ -54,11 +54,21 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     );
 }
 
-/// Waits for the next wall-clock second, so that the next incarnation gets a new number.
+fn unix_seconds() -> u64 {
+    Clock::start().unix_millis() / 1_000
+}
+
+/// Waits for the next wall-clock second.
 pub(crate) async fn wait_for_next_second() {
-    let second = || Clock::start().unix_millis() / 1_000;
-    let now = second();
-    eventually("the next second", || second() > now).await;
+    let now = unix_seconds();
+    eventually("the next second", || unix_seconds() > now).await;
+}
+
+/// Waits until the clock alone gives a number above `incarnation`. The next second may not be enough, because two
+/// starts within one second put the number ahead of the clock.
+pub(crate) async fn wait_until_clock_passes(incarnation: u32) {
+    let has_passed = || unix_seconds() > u64::from(incarnation);
+    eventually("the clock to pass the incarnation", has_passed).await;
 }
 
 /// A test cluster on loopback, with the data directories of its running and stopped members.
@@ -320,10 +330,11 @@ impl LoopbackCluster {
         self.directory.path().join(id.to_string())
     }
 
-    /// Deletes a member's data directory, and waits for the next second so that its next incarnation differs.
+    /// Deletes a member's data directory, and waits until its next incarnation will be higher than its last.
     pub(crate) async fn wipe_data_dir(&self, id: NodeId) {
+        let last = self.stored_incarnation(id);
         std::fs::remove_dir_all(self.data_dir(id)).unwrap();
-        wait_for_next_second().await;
+        wait_until_clock_passes(last).await;
     }
 
     /// Overwrites a member's database file with garbage.
