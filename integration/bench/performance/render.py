@@ -8,6 +8,8 @@ from model import Benchmark, Json, Results, Row
 
 # The README names no winner if the medians are closer than this.
 TIE_TOLERANCE = 0.05
+# The failover benchmark's message for what a bold figure already shows.
+OUTAGE_MISSED = "the median outage is above the target"
 
 
 def format_number(value: float) -> str:
@@ -53,10 +55,11 @@ def list_failed_checks(reports: list[Json], bold_rows: list[Row]) -> list[str]:
     for report in reports:
         for case in report["cases"]:
             details = case["details"] or {}
-            reasons = list(details.get("missed", []))
+            is_bold = any(row.matches(case) for row in bold_rows)
+            reasons = [reason for reason in details.get("missed", []) if not (is_bold and reason == OUTAGE_MISSED)]
             if details.get("wrong") or details.get("miscounted"):
                 reasons.append("a frame or a session counter was wrong")
-            if case["pass"] is False and not reasons and not any(row.matches(case) for row in bold_rows):
+            if case["pass"] is False and not reasons and not is_bold:
                 reasons.append("the benchmark's own check failed")
             failures.update(f"`{case['case']}`: {reason}" for reason in reasons)
     return [f"- {failure} in {count} of {len(reports)} runs." for failure, count in failures.items()]

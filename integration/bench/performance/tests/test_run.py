@@ -90,6 +90,13 @@ class RunTest(unittest.TestCase):
         for text in ("counter was wrong in 1 of 2", "has died in 1 of 2", "own check failed in 1 of 1"):
             self.assertIn(text, page)
 
+    def test_missed_outage_is_listed_unless_its_figure_is_bold(self):
+        missed = ["the median outage is above the target", "a TCP connection has died"]
+        self.assertIn(missed[0], self.measure("delay", report(5, passed=False, missed=missed)))
+        page = self.measure("--redo delay", report(60, passed=False, missed=missed))
+        self.assertNotIn(missed[0], page)
+        self.assertIn(missed[1], page)
+
     def test_print_changes_nothing(self):
         self.assertEqual(self.measure("--print delay", report(5)), PAGE)
 
