@@ -49,7 +49,7 @@ def describe_build_and_machine(benchmark: Benchmark, results: Results) -> str:
     return f"`{results.version}`, profile `{report['profile']}`, on {machine['cores']} cores of {machine['cpu']} with Linux {kernel}."
 
 
-def list_failed_checks(reports: list[Json], bold_rows: list[Row]) -> list[str]:
+def list_failed_checks(command: str, reports: list[Json], bold_rows: list[Row]) -> list[str]:
     """Lists the failed checks of a benchmark that a bold figure may not explain, such as a lost connection."""
     failures: Counter[str] = Counter()
     for report in reports:
@@ -62,7 +62,7 @@ def list_failed_checks(reports: list[Json], bold_rows: list[Row]) -> list[str]:
             if case["pass"] is False and not reasons and not is_bold:
                 reasons.append("the benchmark's own check failed")
             failures.update(f"`{case['case']}`: {reason}" for reason in reasons)
-    return [f"- {failure} in {count} of {len(reports)} runs." for failure, count in failures.items()]
+    return [f"- {failure} in {count} of {len(reports)} runs of `{command}`." for failure, count in failures.items()]
 
 
 def format_table(benchmarks: list[Benchmark], results: Results) -> str:
@@ -83,7 +83,7 @@ def format_table(benchmarks: list[Benchmark], results: Results) -> str:
                 figure = f"**{figure}**"
             baseline = f"{row.baseline}: {format_samples(peer)}" if peer else ""
             lines.append([row.label, figure, baseline, format_ratio(ours, peer), row.target])
-        notes += list_failed_checks(reports, bold_rows)
+        notes += list_failed_checks(benchmark.command, reports, bold_rows)
         if errors := results.errors.get(benchmark.command):
             notes.append(f"- Further runs of `{benchmark.command}` that ended with an error: {len(errors)}.")
     parts = [

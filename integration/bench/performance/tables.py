@@ -23,6 +23,10 @@ def outage(scenario: str, label: str, target: str = "≤ 1×", headline: str = "
     return Row(f"{label}, ms", f"{scenario}, *", target, "keepalived", per_round("outage_ms"), headline=headline)
 
 
+def return_delay(headline: str = "") -> Row:
+    return Row("Delay when that node returns, ms", "node, *", "≤ 5", "keepalived", per_round("return_delay_ms"), headline=headline)
+
+
 def scenarios(target: str, labels: dict[str, str]) -> Benchmark:
     options = " ".join(f"--scenario {name}" for name in labels)
     return Benchmark(f"failover {options} --rounds 3", [outage(name, f"`{name}`: {label}", target) for name, label in labels.items()])
@@ -50,13 +54,15 @@ TABLES["node-failure"] = [
         Row("Default timers, `crash`: takeover, ms", "crash, *", "≤ 50", "keepalived", per_round("takeover_ms"), headline="Takeover after that crash, ms"),
         outage("power", "Default timers, `power`: outage", "≤ 50", "Outage after a power loss, default timers, direct HA cable, ms"),
         outage("node", "Default timers, `node`: outage", "≤ 50"),
+        return_delay(),
     ]),
     Benchmark("failover --rounds 5", [
         outage("node", "10 ms advertisements, `node`: outage", headline="Outage after a node failure, 10 ms advertisements, ms"),
-        Row("Delay when that node returns, ms", "node, *", "≤ 5", "keepalived", per_round("return_delay_ms"), headline="Delay when a node returns, ms"),
+        return_delay("Delay when that node returns, ms"),
     ]),
     Benchmark("failover --flooding --rounds 5", [
         outage("node", "Flooding switches, `node`: outage", headline="Outage on switches that flood, as most do; 10 ms advertisements, ms"),
+        return_delay(),
     ]),
 ]
 
@@ -120,11 +126,12 @@ TABLES["switchover"] = [
 ]
 
 TABLES["million-sessions"] = [
-    Benchmark("takeover-at-scale --peer-sessions 200000", [
+    Benchmark("takeover-at-scale --peer-sessions 50000", [
         Row("Outage with 200 sessions, ms", "node failure *", keys=details("few_sessions.*.outage_ms")),
-        Row("Outage with 1,000,000 sessions, ms", "node failure *", "", "keepalived with 200,000", per_round("outage_ms")),
+        Row("Outage with 1,000,000 sessions, ms", "node failure *", "", "keepalived with 50,000", per_round("outage_ms")),
         Row("Longest TCP stall with 200 sessions, ms", "node failure *", keys=details("few_sessions.*.tcp_stall_ms")),
-        Row("Longest TCP stall with 1,000,000 sessions, ms", "node failure *", "", "keepalived with 200,000", per_round("tcp_stall_ms")),
+        Row("Longest TCP stall with 1,000,000 sessions, ms", "node failure *", "", "keepalived with 50,000", per_round("tcp_stall_ms")),
+        Row("Delay when the node returns, 1,000,000 sessions, ms", "node failure *", "", "keepalived with 50,000", per_round("return_delay_ms")),
     ]),
 ]
 

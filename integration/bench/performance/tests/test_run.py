@@ -87,7 +87,7 @@ class RunTest(unittest.TestCase):
 
     def test_failed_checks_are_listed(self):
         page = self.measure("", report(1, wrong=3), report(1, missed=["a TCP connection has died"]), report(5, passed=False))
-        for text in ("counter was wrong in 1 of 2", "has died in 1 of 2", "own check failed in 1 of 1"):
+        for text in ("counter was wrong in 1 of 2", "has died in 1 of 2", "own check failed in 1 of 1 runs of `delay`"):
             self.assertIn(text, page)
 
     def test_missed_outage_is_listed_unless_its_figure_is_bold(self):
