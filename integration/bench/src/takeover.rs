@@ -86,6 +86,7 @@ fn run_benchmark(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool>
         connections: BASELINE_RUN_TCP_CONNECTIONS,
         background_sessions: 0,
         has_large_session_tables: true,
+        allows_incomplete_resync: false,
         seed: 0,
         advert_interval: Duration::from_millis(ADVERT_INTERVAL_MS.into()),
     };
@@ -118,6 +119,7 @@ fn run_benchmark(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool>
         )?;
         let once = TrialParameters {
             rounds: 1,
+            allows_incomplete_resync: true,
             ..many(background_sessions)
         };
         *peers =

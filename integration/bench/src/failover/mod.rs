@@ -133,6 +133,7 @@ impl FailoverArgs {
             connections: self.connections,
             background_sessions: 0,
             has_large_session_tables: false,
+            allows_incomplete_resync: false,
             seed: self.seed,
             advert_interval: Duration::from_millis(self.advertisement_interval.into()),
         }

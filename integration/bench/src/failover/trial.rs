@@ -38,6 +38,8 @@ pub(crate) struct TrialParameters {
     /// Whether the session tables are large. The router is then halted instead of killed, so that its memory is not
     /// freed during the measurement.
     pub(crate) has_large_session_tables: bool,
+    /// Whether a round counts although the repaired router does not regain all sessions in time.
+    pub(crate) allows_incomplete_resync: bool,
     /// The VRRP advertisement interval.
     pub(crate) advert_interval: Duration,
     /// The seed of the first round's random faults. Each later round adds one.
@@ -122,8 +124,13 @@ pub(super) fn append_trial_results(
         let ([started, repaired_at], mut cost) =
             run_round(pair, active, trial, &load, &monitor, clock, progress)?;
         trial.seed += 1;
+        let mut ready = pair.wait_until_ready(copies, progress);
+        if ready.is_err() && trial.allows_incomplete_resync {
+            ready = Ok(pair.wait_until_ready(SessionCounts::default(), progress)?);
+            progress.print_step("the repaired router did not regain all sessions");
+        }
         // A recovering router may take the active role late.
-        cost.moved = pair.wait_until_ready(copies, progress)? != active;
+        cost.moved = ready? != active;
         let [(since_repair, _), ..] = load.probe_reports_since(repaired_at);
         cost.return_delay_ms = since_repair.longest_gap_ms;
         cost.both_active_ms = monitor.dual_active_ms_since(started, trial.advert_interval * 3);
