@@ -26,7 +26,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
 use nix::sys::time::TimeSpec;
 use runtime::scheduling::{set_min_time_slice, set_realtime_priority};
 use runtime::{Clock, MailboxSender, Shutdown};
-use types::{Epoch, EpochGate, Instant};
+use types::{Epoch, EpochGate, Instant, PeerState};
 use vrrp_machine::fast_detection::{self, Evidence};
 use vrrp_machine::{
     DualActive, Event as MachineEvent, Group, HeartbeatState, MemberId, PriorityPenalty,
@@ -101,6 +101,7 @@ pub(crate) struct Driver {
     last_handover: Option<Handover>,
     last_dual_active: Option<DualActive>,
     conflict_over_at: Option<Instant>,
+    peer_inactive_since: Option<Instant>,
     transition_count: u64,
     scheduling: ThreadScheduling,
     lateness: LateWakeupStats,
@@ -163,6 +164,7 @@ impl Driver {
             last_handover: None,
             last_dual_active: None,
             conflict_over_at: None,
+            peer_inactive_since: None,
             transition_count: 0,
             scheduling,
             lateness: LateWakeupStats::default(),
@@ -357,6 +359,11 @@ impl Driver {
                         let was_alive = self.peer_alive_until.replace(until).is_some();
                         if !was_alive || self.peer.map(summary) != Some(summary(fresh.peer_state)) {
                             self.next_status_at = now;
+                        }
+                        if fresh.peer_state.state != PeerState::Active
+                            && self.peer.is_none_or(|it| it.state == PeerState::Active)
+                        {
+                            self.peer_inactive_since = Some(now);
                         }
                         self.peer = Some(fresh.peer_state);
                         self.reset_peer_overdue_deadline(self.links.peer_send_interval(), now);

@@ -97,6 +97,9 @@ pub struct GroupStatus {
     pub conflict_probes_block_takeover: bool,
     /// When the last dual-active conflict that this node won ended.
     pub dual_active_ended_at: Option<Instant>,
+    /// When the heartbeats of a peer that was silent or Active last began to report another state. Until then the peer
+    /// may have used the virtual addresses.
+    pub peer_inactive_since: Option<Instant>,
     /// The number of state changes of the redundancy group since startup.
     pub transition_count: u64,
     /// The peer's state from its latest heartbeat; `None` after a heartbeat timeout.

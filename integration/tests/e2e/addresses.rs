@@ -4,8 +4,9 @@ use std::io;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::partition::LanOrWan::{Lan, Wan};
 use integration::sockets::{connect_tcp, connect_udp, frame_sender};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -19,10 +20,13 @@ pub(crate) const CASES: &[Case] = &[
     case!(configured_shared_mac_moves_with_the_active_role),
     case!(with_physical_macs_hosts_learn_the_new_active_nodes_mac),
     case!(virtual_address_conflict_is_reported_and_defended),
+    case!(former_active_peer_is_not_reported_as_an_address_conflict),
     case!(without_accept_mode_virtual_address_forwards_but_does_not_reply),
 ];
 
 const LOAD_CONNECTIONS: u32 = 20;
+/// The virtual router MAC address of [`LAN_GATEWAY`].
+const GATEWAY_MAC: [u8; 6] = [0, 0, 0x5e, 0, 1, 10];
 
 fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result<()> {
     let edit = |_: &str, text: &str| {
@@ -103,19 +107,7 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
             .filter_map(|router| router.get("garps_sent")?.as_u64())
             .sum())
     };
-    let ip = LAN_GATEWAY.octets();
-    // An ARP request over Ethernet in which the sender asks for its own address.
-    let kind = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, 1];
-    let frame = [
-        &[0xff; 6][..],
-        &CONFLICTING_MAC,
-        &kind,
-        &CONFLICTING_MAC,
-        &ip,
-        &[0; 6],
-        &ip,
-    ]
-    .concat();
+    let frame = gratuitous_arp_for_gateway(CONFLICTING_MAC);
     let mut sender = frame_sender(&pair.network.client, "lan0")?;
     let mut claim = || -> Result<()> {
         let sent = sender.send_to(&frame, None).context("the link is open")?;
@@ -134,6 +126,48 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
     })?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
+}
+
+/// Checks that the announcements of a peer that was active during a partition stop counting as a conflict once its
+/// heartbeats return, although the winner never received a heartbeat of it as Active.
+fn former_active_peer_is_not_reported_as_an_address_conflict(sandbox: &Sandbox) -> Result<()> {
+    let options = PairOptions {
+        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
+        ..PairOptions::default()
+    };
+    let (pair, loser) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let winner = loser.other();
+    pair.partition(loser, &[Lan, Wan])?;
+    pair.wait_until_active(winner)?;
+
+    // Whether the loser announces between the repair and its step-down is a race, so the client sends that frame.
+    let frame = gratuitous_arp_for_gateway(GATEWAY_MAC);
+    let mut sender = frame_sender(&pair.network.client, "lan0")?;
+    wait::until_true("the winner to report the announcement", || {
+        sender.send_to(&frame, None).context("the link is open")??;
+        let ha = pair.show(winner, "ha")?.to_string();
+        Ok(ha.contains("another router answers"))
+    })?;
+    let node = pair.network.node(loser);
+    for port in [&node.lan, &node.wan] {
+        pair.network.restore(loser, port)?;
+    }
+    wait::until_true("the loser to step down", || {
+        Ok(!pair.ha_status(loser)?.is_active())
+    })?;
+
+    pair.network.restore_ha_links(loser)?;
+    for side in Side::BOTH {
+        pair.wait_for_ha_verdict(side, "protected")?;
+    }
+    Ok(())
+}
+
+/// An ARP request over Ethernet in which `mac` asks for the gateway's address as its own.
+fn gratuitous_arp_for_gateway(mac: [u8; 6]) -> Vec<u8> {
+    let ip = LAN_GATEWAY.octets();
+    let kind = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, 1];
+    [&[0xff; 6][..], &mac, &kind, &mac, &ip, &[0; 6], &ip].concat()
 }
 
 /// Checks that with `accept-mode false`, the router forwards traffic but drops packets to its virtual address (RFC 9568

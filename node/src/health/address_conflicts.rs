@@ -98,11 +98,12 @@ impl HealthMonitor {
     }
 }
 
-/// Since when this node has been the only active one: its takeover, or the end of the last dual-active conflict.
+/// Since when this node has been the only active one: its takeover, or the heartbeat that showed the peer as not active.
+/// The winner of a dual-active conflict may never receive a heartbeat in which the loser is active.
 fn only_active_node_since(status: &GroupStatus) -> Option<Instant> {
     let last = status.last_transition?;
-    let conflict_over_at = status.dual_active_ended_at.unwrap_or_default();
-    (last.to == StateName::Active).then_some(conflict_over_at.max(last.decided_at))
+    let peer_inactive_since = status.peer_inactive_since.unwrap_or_default();
+    (last.to == StateName::Active).then_some(peer_inactive_since.max(last.decided_at))
 }
 
 /// Describes the VRRPv2 routers seen with one of this node's VRIDs. The two versions ignore each other, so both routers

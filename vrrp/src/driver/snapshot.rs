@@ -43,6 +43,7 @@ pub(super) fn initial_status(
         last_dual_active: None,
         conflict_probes_block_takeover: false,
         dual_active_ended_at: None,
+        peer_inactive_since: None,
         transition_count: 0,
         peer: None,
         is_peer_alive: false,
@@ -92,6 +93,7 @@ impl Driver {
             last_dual_active: self.last_dual_active,
             conflict_probes_block_takeover: self.group.conflict_probes_block_takeover(now),
             dual_active_ended_at: self.conflict_over_at,
+            peer_inactive_since: self.peer_inactive_since,
             transition_count: self.transition_count,
             peer: self.peer.map(|claim| PeerStatus {
                 node: claim.node,

@@ -91,6 +91,7 @@ impl Group {
     pub(super) fn on_heartbeat_as_active(
         &mut self,
         claim: HeartbeatState,
+        was_peer_silent: bool,
         epoch: Epoch,
         now: Instant,
     ) -> Vec<Action> {
@@ -118,6 +119,9 @@ impl Group {
             if std::mem::take(&mut self.peer.in_dual_active_conflict) {
                 actions.extend(self.announce_addresses_on_up_links());
                 actions.push(Action::Report(GroupReport::ConflictOver));
+            } else if was_peer_silent {
+                // The peer may have been Active meanwhile, and have stepped down before any of its heartbeats arrived.
+                actions.extend(self.announce_addresses_on_up_links());
             }
             if claim.epoch > epoch {
                 actions.extend(self.raise_epoch(epoch));

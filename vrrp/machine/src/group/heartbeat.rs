@@ -21,6 +21,7 @@ impl Group {
             self.start_config_grace_period(now);
         }
         let was_active = last.is_some_and(|last| last.state == PeerState::Active);
+        let was_silent = self.peer.current_heartbeat().is_none();
         self.peer.heartbeat_status = HeartbeatStatus::Receiving(claim);
         self.record_advert_or_heartbeat();
         if claim.state == PeerState::Active {
@@ -35,7 +36,7 @@ impl Group {
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.on_heartbeat_as_backup(claim, was_active, now),
-            Role::Active { epoch } => self.on_heartbeat_as_active(claim, epoch, now),
+            Role::Active { epoch } => self.on_heartbeat_as_active(claim, was_silent, epoch, now),
         }
     }
 

@@ -159,6 +159,31 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
     assert!(announced >= 2, "the addresses are announced again");
 }
 
+/// The loser steps down on the first heartbeat or Raft record, so none of its heartbeats as Active reaches the winner.
+#[test]
+fn dual_active_winner_announces_although_it_never_heard_the_loser_as_active() {
+    for is_told_by_raft in [false, true] {
+        let mut world = Simulation::with_elected_active(&PairSetup::default());
+        (world.is_lan_partitioned, world.are_ha_links_down) = ([true; 2], true);
+        world.run_for(Duration::from_secs(1));
+        assert_eq!(world.active_nodes(), [0, 1]);
+        if is_told_by_raft {
+            let winner = world.nodes[1].forwarding_epoch.unwrap();
+            world.dispatch(0, Event::SeenEpoch(winner));
+        }
+        (world.are_ha_links_down, world.ha_rx_blocked) = (false, [false, true]);
+        world.run_for(ADVERT_INTERVAL * 2);
+        assert_eq!(world.active_nodes(), [1]);
+
+        world.reset_measurements();
+        (world.is_lan_partitioned, world.ha_rx_blocked) = ([false; 2], [false; 2]);
+        world.run_for(Duration::from_secs(1));
+        let actions = world.nodes[1].action_log.iter();
+        let announced = actions.filter(|(_, action)| matches!(action, Action::Announce { .. }));
+        assert_eq!(announced.count(), 2, "once for each member");
+    }
+}
+
 /// Without an HA link, all members select the same winner: by epoch, or by priority if probes are dropped. The test
 /// heals the partition at 20 phases of the advertisement interval.
 #[test]
