@@ -1,10 +1,12 @@
-//! Fuzzes peer status messages. One that decodes must re-encode to the same bytes and be safe to evaluate.
+//! Fuzzes peer status messages. One that decodes must survive a round trip and be safe to evaluate.
 
 use std::time::Duration;
 
 use ha::NodeRole;
 use ha::report::{CommittedTable, DirectionStats, DriftStats, StatusReport};
-use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate_ha_health};
+use ha::verdict::{
+    NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, TrafficFaults, evaluate_ha_health,
+};
 use raft_state::VersionedEncoding;
 use types::{Epoch, Name, Revision, SessionTableDigest};
 
@@ -31,7 +33,7 @@ pub fn run(data: &[u8]) {
     };
     let again = notice.encode().unwrap();
     assert!(
-        again.len() <= bytes.len(),
+        again.len() <= bytes.len() + max_growth_from_invalid_text(&notice.0.facts.traffic),
         "the re-encoded message is longer than the input"
     );
     assert_eq!(StatusMessage::decode(&again).unwrap().0, notice.0);
@@ -64,6 +66,19 @@ pub fn run(data: &[u8]) {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
         assert!(failed.verdict <= judgement.verdict);
     }
+}
+
+/// The decoder replaces invalid UTF-8 in names with U+FFFD, so that the peer's fault is still reported. Each
+/// replacement adds at most two bytes to the text and one to the field's length prefix.
+fn max_growth_from_invalid_text(faults: &TrafficFaults) -> usize {
+    let replacements = [
+        &faults.routes_without_next_hop,
+        &faults.devices_blocking_virtual_mac,
+    ]
+    .into_iter()
+    .flatten()
+    .flat_map(|it| it.matches(char::REPLACEMENT_CHARACTER));
+    3 * replacements.count()
 }
 
 /// Builds a well-formed status report whose numeric values come from the fuzz input.
@@ -101,7 +116,7 @@ fn fuzzed_status_report(flags: u8, input: &mut FuzzInput<'_>) -> StatusReport {
 
 fn healthy_node_facts(name: &str, role: NodeRole) -> NodeFacts {
     NodeFacts {
-        traffic: ha::verdict::TrafficFaults::default(),
+        traffic: TrafficFaults::default(),
         name: name.to_owned(),
         role,
         active: (role == NodeRole::Active).then_some(Epoch(0x101)),
