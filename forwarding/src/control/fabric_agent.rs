@@ -368,6 +368,10 @@ impl FabricThread {
             self.context.shaper.request_flush();
         }
         let shared = &self.context.shared;
+        if usage == LinkUsage::ViaPeer {
+            let now = self.now();
+            shared.address_conflicts.lock().note_peer_link_use(id, now);
+        }
         if shared.fabric.interface_usage(id).set(usage) {
             log_link_usage_change(interface, usage);
             self.has_usage_changed = true;

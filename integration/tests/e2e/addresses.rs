@@ -8,6 +8,7 @@ use integration::partition::LanOrWan::{Lan, Wan};
 use integration::sockets::{connect_tcp, connect_udp, frame_sender};
 use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::harness::{Case, case};
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
@@ -21,12 +22,14 @@ pub(crate) const CASES: &[Case] = &[
     case!(with_physical_macs_hosts_learn_the_new_active_nodes_mac),
     case!(virtual_address_conflict_is_reported_and_defended),
     case!(former_active_peer_is_not_reported_as_an_address_conflict),
+    case!(own_announcement_through_the_peers_link_is_not_an_address_conflict),
     case!(without_accept_mode_virtual_address_forwards_but_does_not_reply),
 ];
 
 const LOAD_CONNECTIONS: u32 = 20;
 /// The virtual router MAC address of [`LAN_GATEWAY`].
 const GATEWAY_MAC: [u8; 6] = [0, 0, 0x5e, 0, 1, 10];
+const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
 
 fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result<()> {
     let edit = |_: &str, text: &str| {
@@ -93,7 +96,6 @@ fn gateway_mac(pair: &Pair) -> Result<String> {
 
 /// Checks that the gateway reports and defends a virtual address that another host claims (RFC 5227 §2.4).
 fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Result<()> {
-    const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
     /// The number of gratuitous ARPs that proves an address defense. Startup sends fewer: three rounds for six
     /// addresses, then none for a minute.
     const MIN_GARPS_AFTER_ADDRESS_CONFLICT: u64 = 30;
@@ -160,6 +162,49 @@ fn former_active_peer_is_not_reported_as_an_address_conflict(sandbox: &Sandbox) 
     for side in Side::BOTH {
         pair.wait_for_ha_verdict(side, "protected")?;
     }
+    Ok(())
+}
+
+/// A repaired port receives the announcements that its node still sends through the peer's link.
+fn own_announcement_through_the_peers_link_is_not_an_address_conflict(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let options = PairOptions {
+        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
+        ..PairOptions::default()
+    };
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    let (network, standby) = (&pair.network, active.other());
+    let lan_port = &network.node(active).lan;
+    for (side, port, name) in [
+        (standby, &network.node(standby).wan, "wan"),
+        (active, lan_port, "lan"),
+    ] {
+        network.cut(side, port, LinkFault::SilentDrop)?;
+        let found = format!(
+            "node {}: interface {name} ({name}0) has a carrier",
+            side.name()
+        );
+        wait::until_true(&found, || {
+            Ok(pair.show(active, "ha")?.to_string().contains(&found))
+        })?;
+    }
+    load.wait_until_flowing()?;
+
+    // Whether an announcement follows the repair is a race, so the switch sends that frame on the dead port. The claim
+    // of another host follows it, and shows when the node has handled both.
+    let mut sender = frame_sender(network.switch.host(), lan_port.name())?;
+    let ha = wait::until("the other host's claim to be reported", || {
+        for mac in [GATEWAY_MAC, CONFLICTING_MAC] {
+            let frame = gratuitous_arp_for_gateway(mac);
+            sender.send_to(&frame, None).context("the link is open")??;
+        }
+        let ha = pair.show(active, "ha")?.to_string();
+        ensure!(ha.contains("02:00:00:00:66:66"), "{ha}");
+        Ok(Some(ha))
+    })?;
+    ensure!(!ha.contains("another router answers"), "{ha}");
     Ok(())
 }
 
