@@ -27,6 +27,8 @@ PORT = 5004
 INTERVAL_S = 0.2
 MAX_DATAGRAMS = 10_000
 IP_ADD_SOURCE_MEMBERSHIP = 39
+# Well below the 210 s after which a Join expires without a Prune.
+PRUNE_LIMIT_S = 60
 # The guest's clock counts instructions. In real time, one emulated CPU cannot keep up with two nodes' heartbeats.
 VIRTUAL_CLOCK = ("-icount", "shift=0")
 
@@ -47,6 +49,7 @@ class Stream:
         self._sender = sender.open_socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._sender.bind((source, 0))
         self._sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, 8)
+        self._sender.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
         self.sent = 0
         self._received: list[int] = []
         threading.Thread(target=self._send, daemon=True).start()
@@ -82,8 +85,10 @@ def forwarded_groups(node: Node) -> set[str]:
 
 
 def is_joined_upstream(guest: qemu.Guest) -> bool:
-    groups = json.loads(guest.shell("vtysh -c 'show ip mroute json'"))
-    return any("wan" in route.get("oil", {}) for sources in groups.values() for route in sources.values())
+    """Whether the RP holds a Join from the pair. Its `show ip mroute` omits a (*,G) Join on the RP's own interface."""
+    interface = json.loads(guest.shell("vtysh -c 'show ip pim join json'")).get("wan", {})
+    groups = [sources for sources in interface.values() if isinstance(sources, dict)]
+    return any(join["channelJoinName"] == "JOIN" for sources in groups for join in sources.values())
 
 
 def are_hosts_silent() -> bool:
@@ -106,6 +111,9 @@ def check(guest: qemu.Guest) -> None:
         Stream("192.0.2.10", "233.252.0.2"),
         Stream("198.51.100.10", "233.252.0.129", is_source_specific=True),
         Stream("192.0.2.10", "233.252.0.130", is_source_specific=True),
+        # Both hosts send to this group and receive it.
+        Stream("198.51.100.10", "233.252.0.5"),
+        Stream("192.0.2.10", "233.252.0.5"),
     ]
     denied = [
         Stream("198.51.100.11", "233.252.0.3"),
@@ -131,13 +139,13 @@ def check(guest: qemu.Guest) -> None:
         require(not stream.received(), f"the denied stream to {stream.group} arrived")
     known = json.loads(guest.shell("vtysh -c 'show ip pim upstream json'"))
     registered = {group for group, sources in known.items() if any(it.startswith("192.") for it in sources)}
-    require(registered == {"233.252.0.2", "233.252.0.130"}, f"the RP knows local sources of {registered}")
+    require(registered == {"233.252.0.2", "233.252.0.5", "233.252.0.130"}, f"the RP knows local sources of {registered}")
     require(not are_hosts_silent(), "the probes count nothing")
     NEAR.shell("nft flush table ip mute")
     for stream in streams + denied:
         stream.receiver.close()
     wait_for("the streams to stop", lambda: are_hosts_silent() and not forwarded_groups(standby))
-    wait_for("the prunes", lambda: not is_joined_upstream(guest))
+    wait_for("the prunes", lambda: not is_joined_upstream(guest), limit_s=PRUNE_LIMIT_S)
 
 
 def run_in_guest(kernel: str, program: Path) -> int:

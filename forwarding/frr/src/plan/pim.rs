@@ -14,6 +14,9 @@ pub(super) fn pimd_config(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
         text.push(Stanza::line(line).changed_only_by_restart());
     }
     text.push(Stanza::line("ip pim ssm prefix-list ssm").changed_only_by_restart());
+    // When the last receiver of a group leaves while pimd is on a source's tree, pimd sends a (*,G) Join after its
+    // (*,G) Prune (FRR 8.4 to 10). The upstream router would then keep sending the group for 210 s.
+    text.push(Stanza::line("ip pim spt-switchover infinity-and-beyond"));
     for (range, address) in &pim.rendezvous_points {
         text.push(Stanza::line(format!("ip pim rp {address} {range}")));
     }
