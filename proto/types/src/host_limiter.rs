@@ -51,7 +51,8 @@ impl<K: Copy + Eq + Hash> HostLimiter<K> {
         }
         let may_sweep = now >= self.next_sweep_at
             || self.overflows_since_sweep >= SWEEP_AFTER_TIME_OR_OVERFLOWS.1;
-        if self.buckets.len() >= MAX_TOKEN_BUCKETS && may_sweep {
+        // Idle keys are also removed before the table grows, so that its size follows the number of busy keys.
+        if self.buckets.len() >= self.buckets.capacity().min(MAX_TOKEN_BUCKETS) && may_sweep {
             self.buckets.retain(|_, it| !it.is_full(now));
             (self.next_sweep_at, self.overflows_since_sweep) =
                 (now + SWEEP_AFTER_TIME_OR_OVERFLOWS.0, 0);
@@ -80,5 +81,14 @@ mod tests {
         let later = now + Duration::from_secs(1);
         assert!(limiter.take(usize::MAX, rate, later));
         assert_eq!(limiter.buckets.len(), 1);
+    }
+
+    #[test]
+    fn idle_keys_do_not_enlarge_the_table() {
+        let (mut limiter, rate) = (HostLimiter::default(), Rate::per_second(1, 1));
+        for key in 0..2_000 {
+            assert!(limiter.take(key, rate, Instant::START + Duration::from_secs(key)));
+        }
+        assert!(limiter.buckets.capacity() < 16);
     }
 }
