@@ -42,13 +42,11 @@ impl Handler<TraceRequest> for Api {
             return trace_flow(&self.view, flow, None).await;
         }
         let view = self.view.clone();
-        let compiled = tokio::task::spawn_blocking(move || {
+        let compiled = run_blocking(move || {
             let valid = validate_candidate(&view, request.candidate.as_deref(), &request.edits)?;
             compile_forwarding_state(&view, &valid)
         });
-        let compiled = compiled.await.map_err(|_| ApiError::NotRunning {
-            subsystem: "validation",
-        })??;
+        let compiled = compiled.await?;
         trace_flow(&self.view, flow, Some(compiled)).await
     }
 }

@@ -83,9 +83,9 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
         )),
         Request::ValidateConfig(text) => {
             let owned = ctx.clone();
-            let checked =
-                tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
-            encode_peer_message(checked.ok()?.map(|objection| objection.to_string()))
+            let check = move || check_config(&owned.view, &text).err();
+            let checked = runtime::blocking::run_memory_intensive(check).await;
+            encode_peer_message(checked?.map(|objection| objection.to_string()))
         }
         Request::Leases(update) => {
             encode_peer_message(ctx.view.dhcp.merge_peer_lease_update(&update).await)

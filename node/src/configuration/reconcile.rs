@@ -245,19 +245,18 @@ impl Reconciler {
             return;
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
-        let loading =
-            tokio::task::spawn_blocking(move || running::load_config(&state, is_overdue, &cache));
-        let outcome = match loading.await {
-            Ok(Some(Ok(next))) => {
+        let load = move || running::load_config(&state, is_overdue, &cache);
+        let outcome = match runtime::blocking::run_memory_intensive(load).await {
+            Some(Some(Ok(next))) => {
                 // A retry must not end a PPPoE session again.
                 if before.as_ref().is_none_or(|it| it.revision != revision) {
                     self.uplinks.announce(&next.config_without_leases).await;
                 }
                 self.apply_config(next).await
             }
-            Ok(Some(Err(error))) => Err(error.into()),
-            Ok(None) => return,
-            Err(error) => Err(error.into()),
+            Some(Some(Err(error))) => Err(error.into()),
+            Some(None) => return,
+            None => Err(anyhow::anyhow!("loading the configuration panicked")),
         };
         if let Err(error) = outcome {
             self.roles

@@ -1,6 +1,7 @@
 //! Shared operating-system support: the clock, actors and their channels, and supervised tasks and threads.
 
 pub mod actor;
+pub mod blocking;
 pub mod clock;
 pub mod daemon;
 pub mod files;

@@ -344,11 +344,11 @@ pub(crate) fn show_config_reply(
     Ok(config_reply(&record, committed))
 }
 
-/// Runs `work` on the blocking thread pool, because processing a configuration of up to 4 MB takes a while.
+/// Runs `work` on another thread, because processing a configuration of up to 4 MB takes a while.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = runtime::blocking::run_memory_intensive(work).await;
     let subsystem = "blocking thread pool";
     done.unwrap_or(Err(ApiError::NotRunning { subsystem }))
 }

@@ -20,12 +20,12 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
         return Vec::new();
     }
     let (next, view) = (Arc::clone(next), ctx.clone());
-    let compiling = tokio::task::spawn_blocking(move || {
+    let compiling = runtime::blocking::run_memory_intensive(move || {
         let leases = view.running_config.get().leases.clone();
         let next = next.with_uplinks(&view.identity.router, &leases);
         crate::api::flows::compile_forwarding_state(&view, &next)
     });
-    let Ok(Ok((topology, routing))) = compiling.await else {
+    let Some(Ok((topology, routing))) = compiling.await else {
         return Vec::new();
     };
     let (mut checked, mut counts) = (0_u64, BTreeMap::<_, u64>::new());
