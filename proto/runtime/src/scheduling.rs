@@ -65,13 +65,15 @@ mod tests {
 
     #[test]
     fn short_time_slices_need_no_privileges_and_keep_the_nice_value() {
+        /// Lowering the nice value needs privileges, and the tests may inherit any value.
+        const HIGHEST_NICE: i32 = 19;
         let nicer = std::thread::spawn(|| {
             // SAFETY: 0 is this thread.
-            let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 7) };
+            let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, HIGHEST_NICE) };
             assert_eq!(result, 0);
             set_min_time_slice().unwrap();
             thread_nice_value().unwrap()
         });
-        assert_eq!(nicer.join().unwrap(), 7);
+        assert_eq!(nicer.join().unwrap(), HIGHEST_NICE);
     }
 }
