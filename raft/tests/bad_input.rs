@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use prost::Message;
 use proto::raft::{Header, HelloRequest, Kind, Request};
 use raft::test_support::RpcFailure;
-use raft_state::step_down::StepDownRequest;
+use raft_state::step_down::{StepDownReply, StepDownRequest};
 use raft_state::{ClusterGeneration, GenerationRank, Incarnation};
 use types::{Name, NodeId};
 
@@ -226,6 +226,22 @@ fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused
         assert!(refusal.to_string().contains(reason), "{refusal}");
     }
     fixture.assert_cluster_still_commits();
+}
+
+/// A report from a witness may have raised the sender's generation, so a node may be twice as far ahead as a witness.
+#[test]
+fn step_down_request_with_the_highest_plausible_generation_outranks_the_leader() {
+    let fixture = RpcFixture::new();
+    let own = fixture.header_between(FOLLOWER, LEADER, 1).generation;
+    let own = ClusterGeneration::from_wire(own).unwrap();
+    let highest = ClusterGeneration {
+        generation: own.generation + 2 * ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD,
+        ..own.next(FOLLOWER, Incarnation(7))
+    };
+    let request = step_down_request(&fixture, FOLLOWER, highest);
+    let reply = fixture.send_request(LEADER, &request).unwrap();
+    let reply: StepDownReply = mirror::decode_payload(&reply);
+    assert_eq!(reply, StepDownReply::Refused);
 }
 
 #[test]

@@ -77,8 +77,9 @@ fn fuzz_step_down_and_check_outranked(fixture: &RpcFixture, input: &mut FuzzInpu
     match fixture.send_request(LEADER, &request) {
         Ok(reply) if mirror::decode_payload::<StepDownReply>(&reply) == StepDownReply::Refused => {
             assert_ne!(generation, own, "{yield_request:?}");
+            // The sender is a node, which may be twice as far ahead as a witness.
             let reach = ClusterGeneration::from_wire(own).unwrap().generation
-                + ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD;
+                + 2 * ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD;
             let named = ClusterGeneration::from_wire(generation).unwrap().generation;
             assert!(named <= reach, "{yield_request:?}");
             assert!(!true_payload || yield_request.rank.name.as_str() == "node-1");
