@@ -20,10 +20,12 @@ impl ClusterVersion {
     pub const V16: Self = Self(16);
     /// Adds firewall rules, assertions, and address and port sets.
     pub const V17: Self = Self(17);
+    /// Adds hosts, and the settings and requests of the safe defaults.
+    pub const V18: Self = Self(18);
     /// The oldest version that this build supports.
     pub const OLDEST_SUPPORTED: Self = Self::V13;
     /// The newest version that this build supports.
-    pub const NEWEST_SUPPORTED: Self = Self::V17;
+    pub const NEWEST_SUPPORTED: Self = Self::V18;
 }
 
 /// Version 13, which applies until a cluster commits a version.
