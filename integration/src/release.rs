@@ -32,8 +32,13 @@ pub const SECOND_RELEASE: Release = Release {
     git_commit: "dae33d6f",
     cluster_version: ClusterVersion::V16,
 };
+/// The third release, 0.2.0, which added firewall rules, tunnels and key pairs.
+pub const THIRD_RELEASE: Release = Release {
+    git_commit: "5876670c",
+    cluster_version: ClusterVersion::V17,
+};
 /// All releases, oldest first. `.ci/run` has the same list.
-pub const ALL_RELEASES: [Release; 2] = [FIRST_RELEASE, SECOND_RELEASE];
+pub const ALL_RELEASES: [Release; 3] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE];
 
 impl Release {
     /// The path of the released binary.

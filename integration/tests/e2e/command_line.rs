@@ -6,7 +6,9 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
 use integration::consensus::CliOutput;
-use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, missing_golden_lines};
+use integration::release::{
+    FIRST_RELEASE, Release, SECOND_RELEASE, THIRD_RELEASE, missing_golden_lines,
+};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -22,6 +24,10 @@ pub(crate) const CASES: &[Case] = &[
     .mark_as_slow(),
     Case::new("golden_cli_file_matches_release_dae33d6f", |it| {
         check_golden_file(it, SECOND_RELEASE)
+    })
+    .mark_as_slow(),
+    Case::new("golden_cli_file_matches_release_5876670c", |it| {
+        check_golden_file(it, THIRD_RELEASE)
     })
     .mark_as_slow(),
 ];

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, read_files_recursively};
+use integration::release::{
+    FIRST_RELEASE, Release, SECOND_RELEASE, THIRD_RELEASE, read_files_recursively,
+};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
@@ -34,12 +36,23 @@ pub(crate) const CASES: &[Case] = &[
             &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME),
         )
     }),
+    Case::new("data_of_5876670c_opens", |it| {
+        check_release_data_loads(
+            it,
+            THIRD_RELEASE,
+            &THIRD_RELEASE.golden_path(DATA_ARCHIVE_NAME),
+        )
+    }),
     Case::new("new_data_of_3e872bf7_opens", |it| {
         record_and_load_release_data(it, FIRST_RELEASE)
     })
     .mark_as_slow(),
     Case::new("new_data_of_dae33d6f_opens", |it| {
         record_and_load_release_data(it, SECOND_RELEASE)
+    })
+    .mark_as_slow(),
+    Case::new("new_data_of_5876670c_opens", |it| {
+        record_and_load_release_data(it, THIRD_RELEASE)
     })
     .mark_as_slow(),
 ];

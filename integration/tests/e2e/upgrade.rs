@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE};
+use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, THIRD_RELEASE};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -46,6 +46,18 @@ pub(crate) const CASES: &[Case] = &[
     )
     .mark_as_slow()
     .run_alone(),
+    Case::new(
+        "upgrade_from_5876670c_with_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, THIRD_RELEASE, QuorumMode::Witness),
+    )
+    .mark_as_slow()
+    .run_alone(),
+    Case::new(
+        "upgrade_from_5876670c_without_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, THIRD_RELEASE, QuorumMode::Freeze),
+    )
+    .mark_as_slow()
+    .run_alone(),
     Case::new("ha_link_flaps_cause_no_failover_beside_3e872bf7", |it| {
         check_ha_link_flaps_with_release(it, &FIRST_RELEASE.binary_path()?)
     })
@@ -54,12 +66,20 @@ pub(crate) const CASES: &[Case] = &[
         check_ha_link_flaps_with_release(it, &SECOND_RELEASE.binary_path()?)
     })
     .mark_as_slow(),
+    Case::new("ha_link_flaps_cause_no_failover_beside_5876670c", |it| {
+        check_ha_link_flaps_with_release(it, &THIRD_RELEASE.binary_path()?)
+    })
+    .mark_as_slow(),
     Case::new("certificates_rotate_during_upgrade_from_3e872bf7", |it| {
         check_certificate_rotation(it, FIRST_RELEASE)
     })
     .mark_as_slow(),
     Case::new("certificates_rotate_during_upgrade_from_dae33d6f", |it| {
         check_certificate_rotation(it, SECOND_RELEASE)
+    })
+    .mark_as_slow(),
+    Case::new("certificates_rotate_during_upgrade_from_5876670c", |it| {
+        check_certificate_rotation(it, THIRD_RELEASE)
     })
     .mark_as_slow(),
     Case::new(

@@ -3,40 +3,85 @@
 //! Leases and certificates expire, so the nodes open the files at the date of the recording.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use integration::consensus::CliOutput;
-use integration::release::SECOND_RELEASE;
+use integration::release::{Release, SECOND_RELEASE, THIRD_RELEASE};
 use integration::reply::{string_field, u64_field};
 use integration::wall_clock::now_unix_s;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, PairOptions, sockets, wait};
 use lab::cluster::Member;
-use lab::harness::{Case, case};
+use lab::harness::Case;
 use lab::host::Host;
 use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
+use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::TANDEM_BINARY;
 use crate::dhcp::programs::{Dhclient, start_dnsmasq};
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("pair_starts_from_the_files_of_release_dae33d6f", |it| {
-        check_release_data_loads(it, &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME))
+        check_release_data_loads(
+            it,
+            SECOND_RELEASE,
+            &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME),
+        )
     }),
     Case::new("backup_of_release_dae33d6f_can_be_restored", |it| {
         check_backup_restores(it, &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME))
     }),
-    case!(freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable).mark_as_slow(),
+    Case::new("pair_starts_from_the_files_of_release_5876670c", |it| {
+        check_release_data_loads(
+            it,
+            THIRD_RELEASE,
+            &THIRD_RELEASE.golden_path(DATA_ARCHIVE_NAME),
+        )
+    }),
+    Case::new("backup_of_release_5876670c_can_be_restored", |it| {
+        check_backup_restores(it, &THIRD_RELEASE.golden_path(DATA_ARCHIVE_NAME))
+    }),
+    Case::new(
+        "freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable",
+        |it| record_and_load_release_data(it, SECOND_RELEASE),
+    )
+    .mark_as_slow(),
+    Case::new(
+        "freshly_recorded_files_and_backup_of_release_5876670c_are_usable",
+        |it| record_and_load_release_data(it, THIRD_RELEASE),
+    )
+    .mark_as_slow(),
 ];
 
 const DATA_ARCHIVE_NAME: &str = "site-*.tar.gz";
 
 const SETUP_ARGS: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp \
     --dhcp-range 192.0.2.50-192.0.2.59 --output";
+
+/// Settings of the third release. The later rules refuse some of them in a commit, and a stored configuration must
+/// start nevertheless.
+const POLICY_SETTINGS: &[&str] = &[
+    "firewall rule 10 destination bad",
+    "firewall rule 10 action drop",
+    "firewall rule 100 ingress-interface lan",
+    "firewall rule 100 action allow",
+    "firewall rule 110 source 192.0.2.11",
+    "firewall rule 110 ingress-interface lan",
+    "firewall rule 110 action drop",
+    "service internet access-policy 192.0.2.12 permission deny",
+    "service web interface-address wan",
+    "service web transport tcp port-range 443",
+    "service web scope public",
+    "service web access-policy 198.51.100.0/24 permission allow",
+    "router pair service-route web service-name web",
+    "router pair service-route web nat-target 192.0.2.80",
+];
 
 /// The state that the released binary reported before its files were archived.
 #[derive(Deserialize, Serialize)]
@@ -45,6 +90,9 @@ struct StateReportedByRelease {
     configuration: String,
     records: Vec<Value>,
     leases: Vec<Lease>,
+    /// The size and checksum of each fetched address set.
+    #[serde(default)]
+    sets: Vec<Value>,
 }
 
 /// The identifying fields of a lease, and its end in Unix milliseconds.
@@ -73,15 +121,45 @@ fn dhcp_leases(pair: &Pair, side: Side) -> Result<Vec<Lease>> {
     Ok(rows.iter().flatten().map(lease).collect())
 }
 
-fn wait_for_leases(pair: &Pair, side: Side, expected: &[Lease]) -> Result<()> {
+/// Waits for the `expected` leases. Those of the DHCP server may have been extended by `extension_ms`.
+fn wait_for_leases(pair: &Pair, side: Side, expected: &[Lease], extension_ms: u64) -> Result<()> {
     wait::until_true("the leases", || {
         let found = dhcp_leases(pair, side)?;
-        let is_same = |(a, b): (&Lease, &Lease)| a.0 == b.0 && a.1.abs_diff(b.1) < 2_000;
+        let is_same = |(a, b): (&Lease, &Lease)| {
+            let extension_ms = if b.0[0] == "lan" { extension_ms } else { 0 };
+            a.0 == b.0 && (b.1 - 1_999..b.1 + 2_000 + extension_ms).contains(&a.1)
+        };
         ensure!(
             found.len() == expected.len() && found.iter().zip(expected).all(is_same),
             "{found:?} instead of {expected:?}"
         );
         Ok(true)
+    })
+}
+
+fn fetched_sets(pair: &Pair, side: Side) -> Result<Vec<Value>> {
+    let sets = pair.show_nonempty_array(side, "firewall", "sets")?;
+    let summary = |it: &Value| json!([it.get("name"), it.get("fetched"), it.get("checksum")]);
+    Ok(sets.iter().map(summary).collect())
+}
+
+/// Commits [`POLICY_SETTINGS`] with a block list, and waits until both nodes have the list.
+fn commit_policy_with_block_list(pair: &Pair) -> Result<Vec<Value>> {
+    let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
+    let url = format!("address-set bad url http://{}/list", listener.local_addr()?);
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            lines.take_while(|it| !it.is_empty()).for_each(drop);
+            let _ =
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 13\r\n\r\n198.51.100.8\n");
+        }
+    });
+    pair.commit_settings(Side::A, &[&[url.as_str()], POLICY_SETTINGS].concat())?;
+    wait::until("the list on both nodes", || {
+        let sets = fetched_sets(pair, Side::A)?;
+        let is_fetched = sets.iter().all(|it| it.get(1) == Some(&json!(1)));
+        Ok((is_fetched && sets == fetched_sets(pair, Side::B)?).then_some(sets))
     })
 }
 
@@ -99,13 +177,28 @@ fn unpack_site_archive(
     Ok((pair, expected))
 }
 
-fn check_release_data_loads(sandbox: &Sandbox, archive: &Path) -> Result<()> {
+/// Gives this case another boot ID. Within the boot of the recording, lease timers would follow the uptime and not the
+/// date.
+fn simulate_reboot(sandbox: &Sandbox) -> Result<()> {
+    let (file, none) = (sandbox.directory().join("boot_id"), None::<&str>);
+    fs::write(&file, "00000000-0000-4000-8000-000000000000\n")?;
+    let target = "/proc/sys/kernel/random/boot_id";
+    Ok(mount(Some(&file), target, none, MsFlags::MS_BIND, none)?)
+}
+
+fn check_release_data_loads(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
     let (mut pair, expected) = unpack_site_archive(sandbox, archive)?;
+    simulate_reboot(sandbox)?;
+    // The third release stores the remaining time of a lease, and a server does not count the time of a reboot.
+    let extension_ms = if release == THIRD_RELEASE { 60_000 } else { 0 };
     let offset_s = expected.unix_s - now_unix_s() + 2;
     // Node b starts alone and no provider runs, so its leases come from its file.
     for side in [Side::B, Side::A] {
         pair.start_with_clock_offset(Member::Node(side), offset_s)?;
-        wait_for_leases(&pair, side, &expected.leases)?;
+        wait_for_leases(&pair, side, &expected.leases, extension_ms)?;
+        wait::until_true("the stored address sets", || {
+            Ok(expected.sets.is_empty() || fetched_sets(&pair, side)? == expected.sets)
+        })?;
     }
     pair.wait_for_normal_quorum_on_both()?;
     pair.expect_no_damaged_or_old_store()?;
@@ -139,16 +232,15 @@ fn check_backup_restores(sandbox: &Sandbox, archive: &Path) -> Result<()> {
     pair.wait_for_normal_quorum_on_both().map(drop)
 }
 
-fn freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let archive = SECOND_RELEASE.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
-    record_data_archive(sandbox, &SECOND_RELEASE.binary_path()?, &archive)?;
-    check_release_data_loads(sandbox, &archive)?;
+fn record_and_load_release_data(sandbox: &Sandbox, release: Release) -> Result<()> {
+    let archive = release.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
+    record_data_archive(sandbox, release, &archive)?;
+    check_release_data_loads(sandbox, release, &archive)?;
     check_backup_restores(sandbox, &archive)
 }
 
-fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Result<()> {
+fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
+    let program = &release.binary_path()?;
     let file = sandbox.directory().join("setup.conf");
     let output = std::process::Command::new(program)
         .args(SETUP_ARGS.split(' '))
@@ -174,7 +266,12 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
         leases.len() == 3 && leases.iter().all(|it| it.1 > 0),
         "{leases:?}"
     );
-    wait_for_leases(&pair, Side::B, &leases)?;
+    wait_for_leases(&pair, Side::B, &leases, 0)?;
+    let sets = if release == THIRD_RELEASE {
+        commit_policy_with_block_list(&pair)?
+    } else {
+        Vec::new()
+    };
     let (configuration, records) = (
         pair.running_config(Side::A)?,
         pair.config_history_and_events(Side::A)?,
@@ -196,6 +293,7 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
         configuration,
         records,
         leases,
+        sets,
     };
     fs::write(
         pair.directory().join("expected.json"),
