@@ -26,6 +26,8 @@ const ENDPOINT_PERIOD: Duration = Duration::from_secs(6);
 const PROBE_AFTER: Duration = Duration::from_secs(10);
 /// A peer answers data within 10 s. Otherwise WireGuard initiates after 15 s, and again after 20 s.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(23);
+/// The silence after which a user no longer counts as connected. Generated clients send a keepalive every 25 s.
+const USER_IDLE_AFTER: Duration = Duration::from_secs(35);
 /// WireGuard's `Reject-After-Time`.
 const KEY_LIFETIME: Duration = Duration::from_mins(3);
 /// How long a fruitless handshake message from the peer is evidence of a wrong key.
@@ -78,6 +80,8 @@ pub(super) struct Peer {
     preferred_endpoint: Option<SocketAddr>,
     last_reply_or_probe_at: Instant,
     received_bytes_at_last_reply: u64,
+    /// Whether a user has sent nothing for [`USER_IDLE_AFTER`]. Its keys may still be valid.
+    is_silent_user: bool,
     unanswered_since: Option<Instant>,
     handshake_message_at: Option<Instant>,
     announcements: Vec<Instant>,
@@ -95,6 +99,7 @@ impl Peer {
             totals: PeerSample::default(),
             last_reply_or_probe_at: Instant::START,
             received_bytes_at_last_reply: 0,
+            is_silent_user: false,
             unanswered_since: None,
             handshake_message_at: None,
             announcements: Vec::new(),
@@ -136,7 +141,12 @@ impl Peer {
         let has_moved =
             old.local_addresses != new.local_addresses && !new.local_addresses.is_empty();
         let needs_handshake_after_move = match self.state {
-            State::Up { .. } => new.is_site() && self.candidate(0) != self.sample.endpoint,
+            State::Up { .. } if new.is_site() => self.candidate(0) != self.sample.endpoint,
+            // A user's NAT may refuse the new address, which only a handshake shows.
+            State::Up { .. } => self
+                .sample
+                .endpoint
+                .is_some_and(|at| old.local_address_for(at) != new.local_address_for(at)),
             State::Idle => new.is_site(),
             State::Standby | State::Connecting { .. } | State::Down { .. } => true,
         };
@@ -237,6 +247,8 @@ impl Peer {
         if self.announcements.pop_if(|at| *at <= now).is_some() {
             self.send_keepalive();
         }
+        self.is_silent_user =
+            !self.settings.is_site() && now - self.last_reply_or_probe_at >= USER_IDLE_AFTER;
         let is_unanswered = self
             .unanswered_since
             .is_some_and(|it| now - it >= REPLY_TIMEOUT);
@@ -347,7 +359,7 @@ impl Peer {
         let has_wrong_key =
             self.handshake_message_at.is_some() && (self.state != State::Idle || has_retried);
         Some(match (self.state, self.sample.endpoint) {
-            (State::Up { .. }, _) => return None,
+            (State::Up { .. }, _) => return self.is_silent_user.then_some(DownReason::Idle),
             (_, None) if self.settings.is_site() => DownReason::Unresolved,
             (State::Connecting { .. }, _) => DownReason::Connecting,
             _ if has_wrong_key => DownReason::WrongKey,

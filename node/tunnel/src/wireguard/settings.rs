@@ -50,7 +50,11 @@ impl PeerSettings {
     }
 
     pub(super) fn has_uplink_for(&self, endpoint: SocketAddr) -> bool {
-        (self.local_addresses.iter()).any(|it| it.is_ipv4() == endpoint.is_ipv4())
+        self.local_address_for(endpoint).is_some()
+    }
+
+    pub(super) fn local_address_for(&self, endpoint: SocketAddr) -> Option<&IpAddr> {
+        (self.local_addresses.iter()).find(|it| it.is_ipv4() == endpoint.is_ipv4())
     }
 
     /// The endpoints to try, starting with `preferred`. Those without an uplink are left out if there are others.

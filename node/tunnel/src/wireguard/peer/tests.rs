@@ -182,6 +182,44 @@ fn a_new_local_address_is_announced_with_the_same_keys() {
     assert_eq!(model.peer.next_deadline(), None);
 }
 
+fn connected_user() -> (Model, PeerSettings) {
+    let settings = PeerSettings {
+        replicated_endpoint: Some(endpoint(1)),
+        ..user()
+    };
+    (Model::connected(settings.clone()), settings)
+}
+
+#[test]
+fn a_user_is_up_after_a_change_of_uplink_only_if_it_answers_there() {
+    for (answers_at, state) in [(Some(endpoint(1)), None), (None, Some(DownReason::Idle))] {
+        let (mut model, settings) = connected_user();
+        let local_addresses = vec![[198, 18, 0, 9].into()];
+        model.answers_at = answers_at;
+        model.peer.update(
+            PeerSettings {
+                local_addresses,
+                ..settings
+            },
+            model.now,
+        );
+        assert_eq!(model.run_ms(100).is_none(), state.is_none());
+        assert_eq!(model.run_ms(7_000), state);
+    }
+}
+
+#[test]
+fn a_user_is_up_only_while_its_packets_arrive() {
+    let (mut model, _) = connected_user();
+    for _ in 0..3 {
+        assert_eq!(model.run_ms(25_000), None);
+        model.device.received_bytes += 32;
+    }
+    assert_eq!(model.run_ms(36_000), Some(DownReason::Idle));
+    model.device.received_bytes += 32;
+    assert_eq!(model.run_ms(100), None);
+}
+
 #[test]
 fn a_new_pre_shared_key_ends_the_session() {
     let mut model = Model::connected(site());
