@@ -7,7 +7,8 @@
 //!   service and the rules still permit that hop. Then it ends: the next UDP packet opens a new session, and TCP is reset.
 //!   It ends too if its service-route has `failback` and a preferred path has returned.
 //! - *Its service now sends it to an SVR peer*: it ends in the same way.
-//! - *Its destination or source NAT address is no longer in use, or an address is in a stale prefix*: it ends in the same way.
+//! - *Its destination or source NAT address is no longer in use, or an address is in a stale prefix or a removed IPv6
+//!   subnet*: it ends in the same way.
 
 use std::net::IpAddr;
 
@@ -124,6 +125,8 @@ impl<'a> ForwardingDecider<'a> {
     ) -> RevalidationResult {
         let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
         if self.has_stale_address(&key)
+            || self.has_left_subnet(key.src.ip, current.reverse)
+            || self.has_left_subnet(destination.ip, current.forward)
             || self.takes_packets_of_tunnel(interface, session)
             || self.is_destination_nat_removed(interface, session)
         {

@@ -322,7 +322,8 @@ fn subnet_is_changed_and_removed_under_traffic(sandbox: &Sandbox) -> Result<()> 
     let mut site = Site::start(sandbox, "")?;
     let _provider = site.start_provider(site.isp(), Ipv6ProviderOptions::new(OLD_PREFIX))?;
     site.wait_for_addresses(OLD_PREFIX)?;
-    let mut staff = site.connect_to_internet(site.isp(), OLD_PREFIX)?.remove(0);
+    let mut guests = site.connect_to_internet(site.isp(), OLD_PREFIX)?;
+    let mut staff = guests.remove(0);
     let commit = |old: &str, new: &str| {
         site.pair
             .commit(site.active, &DUAL_STACK.replace(old, new))?
@@ -336,6 +337,7 @@ fn subnet_is_changed_and_removed_under_traffic(sandbox: &Sandbox) -> Result<()> 
         )
     };
     commit("subnet-id 1", "subnet-id 255")?;
+    guests.into_iter().try_for_each(expect_reset)?;
     wait_for_address(&site.guest, host_in(OLD_PREFIX, 255))?;
     wait_until_deprecated(GUEST)?;
     let ipv6 = "delegated-subnet wan subnet-id 1\n            router-advertisement true";
