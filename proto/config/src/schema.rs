@@ -326,10 +326,11 @@ pub struct DefaultIdleTimeouts {
     pub unestablished_timeout_ms: u64,
 }
 
-/// Idle timeouts of TCP sessions that match no session-type.
+/// Idle timeouts of TCP sessions that match no session-type. Hosts send their first keepalive after two hours (RFC 5382
+/// REQ-5).
 pub static TCP_TIMEOUTS: DefaultIdleTimeouts = DefaultIdleTimeouts {
     protocol: "tcp",
-    established_timeout_ms: 1_900_000,
+    established_timeout_ms: 7_440_000,
     unestablished_timeout_ms: 10_000,
 };
 

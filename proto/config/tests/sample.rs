@@ -56,7 +56,7 @@ fn both_nodes_share_the_virtual_addresses_and_keep_their_per_node_addresses() {
 fn omitted_settings_get_the_schema_defaults() {
     let site = example_site();
     let timeouts = &site.authority().session_types;
-    assert_eq!(timeouts.tcp.idle, Duration::from_secs(1900));
+    assert_eq!(timeouts.tcp.idle, Duration::from_mins(124));
     assert_eq!(timeouts.tcp.unestablished_idle, Duration::from_secs(10));
     assert_eq!(timeouts.udp.idle, Duration::from_mins(3));
     assert_eq!(timeouts.icmp.idle, Duration::from_secs(10));

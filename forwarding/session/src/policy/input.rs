@@ -183,9 +183,8 @@ pub struct DefaultTimeouts {
     pub icmp: Timeouts,
 }
 
-/// The default idle timeouts: 10 s until established; then 1900 s for TCP, 180 s for UDP and 10 s for ICMP. The TCP
-/// value is below the 2 h 4 min of RFC 5382 REQ-5, but familiar to operators of session-smart routers; a session-type
-/// can raise it.
+/// The default idle timeouts: 10 s until established; then 2 h 4 min for TCP (RFC 5382 REQ-5), 180 s for UDP and 10 s
+/// for ICMP.
 impl Default for DefaultTimeouts {
     fn default() -> Self {
         let established = |established_ms| Timeouts {
@@ -193,7 +192,7 @@ impl Default for DefaultTimeouts {
             established_ms,
         };
         Self {
-            tcp: established(1_900_000),
+            tcp: established(7_440_000),
             udp: established(180_000),
             icmp: established(10_000),
         }

@@ -260,7 +260,7 @@ fn timeouts_come_from_the_narrowest_session_type_else_from_the_protocol() {
     for (protocol, port, expected) in [
         (Protocol::TCP, 22, 10),
         (Protocol::TCP, 80, 20),
-        (Protocol::TCP, 8080, 1_900_000),
+        (Protocol::TCP, 8080, 7_440_000),
         (Protocol::UDP, 22, 180_000),
         (Protocol::ICMP, 0, 10_000),
     ] {
