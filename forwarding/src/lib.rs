@@ -88,9 +88,12 @@ pub use io::punt_socket::PuntSocket;
 pub use model::error::{ReconfigureError, StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{Encapsulation, FastPathPreference, InterfacePlan, Plan};
-pub use model::routing::{FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing};
+pub use model::routing::{
+    FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing,
+};
 pub use model::shaping::ShapingPlan;
 pub use model::tunnel::{TunnelPlan, TunnelTransport};
+pub use nat::PortLimits;
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::prefix_lease::PrefixLease;

@@ -20,5 +20,5 @@ mod shared_ports;
 
 pub use directory::OutsideToInsideMap;
 pub use nat::{Mapping, Nat, Settings, SourcePort};
-pub use port_block::PortBlock;
+pub use port_block::{PortBlock, PortLimits};
 pub use port_space::ReserveOutcome;

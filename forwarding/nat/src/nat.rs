@@ -10,7 +10,7 @@ use std::sync::Arc;
 use types::{DropReason, Endpoint, Instant, Protocol};
 
 use crate::directory::{OutsideToInsideMap, PortToInsideMap};
-use crate::port_block::PortBlock;
+use crate::port_block::{PortBlock, PortLimits};
 use crate::port_space::{PortSpace, PortSpaceKind, ReserveOutcome};
 use crate::random::Random;
 use crate::shared_ports::SharedPortByInsideEndpoint;
@@ -70,6 +70,7 @@ pub enum SourcePort {
 #[repr(align(128))]
 pub struct Nat {
     settings: Settings,
+    limits: PortLimits,
     addresses: Vec<ExternalAddress>,
     random: Random,
     outside_to_inside_map: Arc<OutsideToInsideMap>,
@@ -92,6 +93,7 @@ impl Nat {
     pub fn new(settings: Settings, addresses: &[IpAddr]) -> Self {
         let mut nat = Self {
             settings,
+            limits: PortLimits::NONE,
             addresses: Vec::new(),
             random: Random::new(settings.seed),
             outside_to_inside_map: Arc::default(),
@@ -116,6 +118,11 @@ impl Nat {
         let all = self.addresses.iter();
         let directories = all.map(|it| (it.ip, Arc::clone(&it.directory)));
         self.outside_to_inside_map = Arc::new(OutsideToInsideMap::new(directories.collect()));
+    }
+
+    /// Restricts the ports of new mappings. Existing mappings stay.
+    pub const fn set_limits(&mut self, limits: PortLimits) {
+        self.limits = limits;
     }
 
     /// Allows this node to allocate ports from `block` of the external `address`.
@@ -198,21 +205,24 @@ impl Nat {
         if let Some(port) = address.port_space(kind).add_session_to_mapping(inside) {
             return Ok(mapping(port, false));
         }
+        let limits = self.limits;
         let is_kept = source_port == SourcePort::Keep
+            && limits.may_keep(inside.port)
             && address.can_preserve_source_port(protocol, inside, now, linger)
             && is_allowed(inside.port);
+        let is_allowed = |port| limits.may_allocate(port) && is_allowed(port);
         let (space, random) = (address.port_space(kind), &mut self.random);
         let mut port = if is_kept {
             space.reserve(inside, inside.port);
             Some(inside.port)
         } else {
-            space.allocate(inside, random, &is_allowed)
+            space.allocate(inside, random, is_allowed)
         };
         if port.is_none() {
             address.reclaim_expired_ports(kind, now, linger, MAX_PORTS_RECLAIMED_IF_NONE_FREE);
             port = address
                 .port_space(kind)
-                .allocate(inside, random, &is_allowed);
+                .allocate(inside, random, is_allowed);
         }
         if let Some(port) = port {
             address.directory.write(kind, port, Some(inside));

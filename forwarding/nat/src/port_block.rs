@@ -54,6 +54,57 @@ impl PortBlock {
     }
 }
 
+/// The ports that a node may give to new mappings while its peer may be creating some too. Each mask has a bit per block.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct PortLimits {
+    keepable: u128,
+    allocatable: u128,
+}
+
+impl PortLimits {
+    /// The ports 3072 to 6143, where applications with fixed source ports are, such as SIP, STUN and IPsec. They belong
+    /// to the node that keeps ports, whichever node holds their blocks.
+    const FIXED_PORT_BLOCKS: u128 = 0b11_1111 << 4;
+
+    /// No restriction.
+    pub const NONE: Self = Self {
+        keepable: u128::MAX,
+        allocatable: u128::MAX,
+    };
+
+    /// The limits of a node whose peer may be keeping ports.
+    pub const KEEP_NO_PORT: Self = Self {
+        keepable: 0,
+        allocatable: !Self::FIXED_PORT_BLOCKS,
+    };
+
+    /// The limits of a node whose peer has [`Self::KEEP_NO_PORT`], and allocates from the blocks with these indexes.
+    pub fn beside_peer_with_blocks(blocks: impl IntoIterator<Item = u16>) -> Self {
+        let blocks = blocks.into_iter().filter_map(PortBlock::new);
+        let theirs = blocks.fold(0, |mask, it| mask | it.bit_in_block_mask());
+        Self {
+            keepable: !theirs | Self::FIXED_PORT_BLOCKS,
+            ..Self::NONE
+        }
+    }
+
+    pub(crate) const fn may_keep(self, port: u16) -> bool {
+        self.keepable
+            & PortBlock::block_and_offset_of_any_port(port)
+                .0
+                .bit_in_block_mask()
+            != 0
+    }
+
+    pub(crate) const fn may_allocate(self, port: u16) -> bool {
+        self.allocatable
+            & PortBlock::block_and_offset_of_any_port(port)
+                .0
+                .bit_in_block_mask()
+            != 0
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

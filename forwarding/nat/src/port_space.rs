@@ -11,7 +11,7 @@ use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
 use crate::inside_index::PortByInsideEndpoint;
-use crate::port_block::PortBlock;
+use crate::port_block::{PortBlock, PortLimits};
 use crate::random::Random;
 
 use grants::GrantedBlocks;
@@ -89,6 +89,12 @@ impl PortSpace {
 
     pub(crate) const fn free_port_count(&self) -> u32 {
         self.free_port_count
+    }
+
+    pub(crate) fn has_free_port_within(&self, limits: PortLimits) -> bool {
+        let parities = [Parity::Even, Parity::Odd].into_iter();
+        let mut blocks = parities.flat_map(|it| self.grants.blocks_with_free_port(it));
+        blocks.any(|it| limits.may_allocate(it.first_port()))
     }
 
     /// The number of free ports in granted blocks other than `blocks`, which must be distinct.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Nat, PortBlock, ReserveOutcome, Settings, SourcePort};
+use nat::{Nat, PortBlock, PortLimits, ReserveOutcome, Settings, SourcePort};
 use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Instant, Protocol};
 
@@ -132,4 +132,38 @@ fn free_port_that_is_shared_for_the_destination_is_passed_over() {
             Some(key.src)
         );
     }
+}
+
+#[test]
+fn two_nodes_without_contact_never_give_out_the_same_port() {
+    let external = IpAddr::from([203, 0, 113, 1]);
+    let blocks = |node: u16| (0..16).filter(move |it| it % 2 == node);
+    let limits = [
+        PortLimits::beside_peer_with_blocks(blocks(1)),
+        PortLimits::KEEP_NO_PORT,
+    ];
+    let [kept, allocated] = [0_u8, 1].map(|node| {
+        let mut nat = Nat::new(Settings::with_seed(node.into()), &[external]);
+        for index in blocks(node.into()) {
+            nat.grant_block(external, PortBlock::new(index).unwrap());
+        }
+        nat.set_limits(limits[usize::from(node)]);
+        let map = |port| {
+            let key = FlowKey {
+                src: Endpoint::new([192, 0, 2, 10 + node].into(), port),
+                dst: Endpoint::new([203, 0, 113, 10].into(), 5_060),
+                protocol: Protocol::UDP,
+            };
+            (
+                nat.map_flow(&key, external, Instant::START).unwrap().port,
+                port,
+            )
+        };
+        let ports = [123, 5_060, 40_000]
+            .into_iter()
+            .chain((1_025..10_000).step_by(4));
+        ports.map(map).collect::<BTreeMap<_, _>>()
+    });
+    assert!(allocated.len() > 2_000 && allocated.keys().all(|it| !kept.contains_key(it)));
+    assert!([123, 5_060, 40_000].iter().all(|it| kept[it] == *it));
 }

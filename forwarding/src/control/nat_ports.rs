@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use nat::PortBlock;
+use nat::{PortBlock, PortLimits};
 
 use crate::control::context::DataPlaneContext;
 
@@ -18,6 +18,11 @@ impl NatPortsHandle<'_> {
         for block in blocks.iter().filter_map(|index| PortBlock::new(*index)) {
             nat.grant_block(address, block);
         }
+    }
+
+    /// Restricts the ports of new mappings, on all addresses.
+    pub fn set_limits(self, limits: PortLimits) {
+        self.0.shared.nat.lock().set_limits(limits);
     }
 
     /// Returns the subset of `blocks` from which this node may allocate ports of `address`.

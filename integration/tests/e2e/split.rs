@@ -1,24 +1,27 @@
 //! Dual-active periods and their resolution.
 
+use std::net::UdpSocket;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::NetChange;
+use lab::host::{Host, NetChange};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, SPLIT_LAN_HOST};
 use nix::sys::signal::Signal;
 use runtime::Clock;
+use serde_json::Value;
 
 use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(connections_opened_during_dual_active_survive_its_resolution).mark_as_slow(),
+    case!(two_active_nodes_give_different_ports_to_hosts_with_the_same_source_port),
     case!(isolated_node_does_not_keep_the_active_role).mark_as_slow(),
     case!(silent_switch_port_failure_causes_a_failover).mark_as_slow(),
     case!(on_a_split_lan_the_node_that_reaches_the_tracked_host_becomes_active).mark_as_slow(),
@@ -84,6 +87,49 @@ fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbo
     pair.wait_for_replication(load.session_count())?;
     expect_one_dual_active_report(&pair)?;
     load.stop_and_verify()
+}
+
+/// Checks that two phones get different ports for one server while each has an active node of its own, and that the
+/// node with the quorum still keeps a source port.
+fn two_active_nodes_give_different_ports_to_hosts_with_the_same_source_port(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const SIP_PORT: u16 = 5_060;
+    let (pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, slow_vrrp_pair_options())?;
+    let second = first.other();
+    pair.network.cut(
+        second,
+        &pair.network.node(second).wan,
+        LinkFault::SilentDrop,
+    )?;
+    let other_phone = pair.network.split_lan(second)?;
+    pair.network.cut_ha_links(second)?;
+    pair.wait_until_active(second)?;
+    wait::check_repeatedly_for(NODE_ISOLATION_DURATION, || {
+        ensure!(pair.ha_status(first)?.is_active(), "one node is active");
+        Ok(())
+    })?;
+    let public_port = |side, phone: &Host| {
+        let socket = phone.run(|| UdpSocket::bind(("0.0.0.0", SIP_PORT)))??;
+        wait::until("the phone's session", || {
+            socket.send_to(b"REGISTER", (SERVER, SIP_PORT))?;
+            let sessions = pair.show_nonempty_array(side, "sessions", "sessions")?;
+            let port = |it: &Value, key| it.pointer(key).and_then(Value::as_u64);
+            let session = sessions
+                .iter()
+                .find(|it| port(it, "/forward/src_port") == Some(SIP_PORT.into()));
+            Ok(session.and_then(|it| port(it, "/reverse/dst_port")))
+        })
+    };
+    let ports = [
+        public_port(first, &pair.network.client)?,
+        public_port(second, other_phone)?,
+    ];
+    ensure!(
+        ports.map(|it| it == u64::from(SIP_PORT)) == [true, false],
+        "{ports:?}"
+    );
+    Ok(())
 }
 
 /// Checks that a node isolated from LAN and WAN gives up the active role when the HA links return, although it has the

@@ -4,6 +4,7 @@
 //! - [`measured`]: the faults of services and shared links.
 //! - [`verdict`]: the health of the pair.
 //! - [`sync_state`]: whether the session table is complete.
+//! - [`port_keeping`]: which source ports a node may keep.
 //! - [`quorum_policy`]: whether to force quorum without the peer.
 //! - [`explain`]: the predicted effect of a failure.
 //! - [`placement`]: whether to switch over to the peer.
@@ -18,6 +19,7 @@ pub mod explain;
 pub mod lag;
 pub mod measured;
 pub mod placement;
+pub mod port_keeping;
 pub mod quorum_policy;
 pub mod readiness;
 pub mod report;

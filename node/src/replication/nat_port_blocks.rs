@@ -5,8 +5,8 @@
 //! ports.
 //!
 //! Grants are permanent, so one node may hold them all. When no block is free, a node also uses the peer's: a standby
-//! opens no sessions, and the ports of its earlier sessions are known to be in use. Both nodes can allocate the same
-//! port only during a role change or while both are active; the later epoch then keeps it.
+//! opens no sessions, and the ports of its earlier sessions are known to be in use. Two active nodes can allocate the same
+//! port only from such blocks; the later epoch then keeps it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

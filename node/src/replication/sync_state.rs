@@ -1,12 +1,16 @@
-//! Reports to the data plane whether its tables hold all of the cluster's sessions.
+//! Reports to the data plane whether its tables hold all of the cluster's sessions, and which NAT ports it may therefore
+//! give out.
 
 use std::time::Duration;
 
+use forwarding::PortLimits;
+use ha::port_keeping::{KeptPorts, PortKeeping, PortKeepingFacts, Roles};
 use ha::sync_state::{PeerReachability, SessionSyncInputs, SyncStateTracker};
-use raft::{Health, StateGroupHandle};
+use raft::{Cluster, GroupStatus, Health, MemberKind};
+use raft_state::port_block::preassigned_blocks;
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
-use types::{GroupId, Instant, PerGroup, SessionSyncState};
+use types::{GroupId, Instant, PeerState, PerGroup, SessionSyncState};
 
 use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
@@ -23,7 +27,7 @@ const POLL_INTERVAL_WHEN_IN_SYNC: Duration = Duration::from_secs(1);
 pub(crate) struct SessionSyncMonitor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) state: StateGroupHandle,
+    pub(crate) cluster: Cluster,
     pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) inputs: WatchedInputs,
@@ -38,6 +42,7 @@ pub(crate) struct SessionSyncProgress {
     /// once it has applied the entries up to this index, because under load some newer ones are always pending.
     checkpoint: Option<(u64, Instant)>,
     is_behind: bool,
+    port_keeping: PortKeeping,
     poll_at: Instant,
 }
 
@@ -65,7 +70,7 @@ impl Actor for SessionSyncMonitor {
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
-        let status = self.state.status();
+        let status = self.cluster.state.status();
         self.progress
             .update_apply_lag(status.applied_index, status.last_log_index, now);
         let is_current = status.health == Health::Ok && !self.progress.is_behind;
@@ -83,6 +88,8 @@ impl Actor for SessionSyncMonitor {
                 replication.set_sync_state(group, sync_state);
             }
         }
+        self.limit_nat_ports(&status, is_current, now);
+        is_catching_up |= self.progress.port_keeping.is_settling(now);
         self.progress.poll_at = match self.progress.checkpoint {
             Some((_, at)) if is_catching_up => at + MAX_LOG_APPLY_LAG,
             Some(_) | None => self.clock.next_tick(POLL_INTERVAL_WHEN_IN_SYNC),
@@ -91,17 +98,69 @@ impl Actor for SessionSyncMonitor {
 }
 
 impl SessionSyncMonitor {
+    fn peer_reachability(&self) -> PeerReachability {
+        match self.site.peer() {
+            None => PeerReachability::NoPeer,
+            Some(_) if self.roles.is_peer_reachable() => PeerReachability::Reachable,
+            Some(_) => PeerReachability::Unreachable,
+        }
+    }
+
+    fn limit_nat_ports(&mut self, status: &GroupStatus, is_log_applied: bool, now: Instant) {
+        // Without a redundancy group, the nodes share no address.
+        let peer = self
+            .roles
+            .first()
+            .map_or(PeerReachability::NoPeer, |_| self.peer_reachability());
+        let mut roles = Roles {
+            peer,
+            own_groups: 0,
+            peer_groups: 0,
+        };
+        for (role, bit) in self.roles.iter().zip(0..u8::BITS) {
+            let heard = role.vrrp_handle.status().peer;
+            let is_peer_active = peer == PeerReachability::Reachable
+                && heard.is_some_and(|it| it.state == PeerState::Active);
+            roles.own_groups |= u8::from(role.is_active()) << bit;
+            roles.peer_groups |= u8::from(is_peer_active) << bit;
+        }
+        let facts = PortKeepingFacts {
+            roles,
+            has_witness: status
+                .members
+                .iter()
+                .any(|it| it.kind == MemberKind::Witness),
+            has_quorum: status.health == Health::Ok,
+            is_log_applied,
+        };
+        let limits = match self.progress.port_keeping.update(facts, now) {
+            KeptPorts::All => PortLimits::NONE,
+            KeptPorts::NotThePeers => PortLimits::beside_peer_with_blocks(self.blocks_of_peer()),
+            KeptPorts::None => PortLimits::KEEP_NO_PORT,
+        };
+        self.data_plane.nat_ports().set_limits(limits);
+    }
+
+    /// The port blocks that the peer holds on any NAT address.
+    fn blocks_of_peer(&self) -> Vec<u16> {
+        let Some(peer) = self.site.peer() else {
+            return Vec::new();
+        };
+        let state = self.cluster.control.state();
+        let mut blocks = preassigned_blocks(peer.id, &self.site.node_ids());
+        for address in state.port_blocks().keys() {
+            blocks.extend(state.granted_port_blocks(peer.id, *address));
+        }
+        blocks
+    }
+
     fn session_sync_facts(
         &self,
         group: GroupId,
         is_session_log_applied: bool,
     ) -> SessionSyncInputs {
         SessionSyncInputs {
-            peer: match self.site.peer() {
-                None => PeerReachability::NoPeer,
-                Some(_) if self.roles.is_peer_reachable() => PeerReachability::Reachable,
-                Some(_) => PeerReachability::Unreachable,
-            },
+            peer: self.peer_reachability(),
             is_active: self.roles.gates().for_group(group).active_epoch().is_some(),
             is_session_log_applied,
         }

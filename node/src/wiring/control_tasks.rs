@@ -253,7 +253,7 @@ fn start_session_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) 
     let monitor = SessionSyncMonitor {
         site: parts.identity.clone(),
         clock: parts.clock,
-        state: parts.cluster.state.clone(),
+        cluster: parts.cluster.clone(),
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
         inputs: watch_role_and_raft_changes(parts),

@@ -69,8 +69,9 @@ impl Nat {
             }
             self.release_mapping(key.protocol, key.src, mapping.outside, now);
         }
+        let is_allowed = |port| self.limits.may_allocate(port) && is_allowed(port);
         find_address(&mut self.addresses, external)
-            .and_then(|address| address.share_random_port(key, kind, &mut self.random, &is_allowed))
+            .and_then(|address| address.share_random_port(key, kind, &mut self.random, is_allowed))
             .ok_or(DropReason::NatExhausted)
     }
 
@@ -99,8 +100,9 @@ impl Nat {
         now: Instant,
     ) -> bool {
         let linger = self.settings.port_linger_time;
-        find_address(&mut self.addresses, external)
-            .is_some_and(|it| it.can_preserve_source_port(key.protocol, key.src, now, linger))
+        self.limits.may_keep(key.src.port)
+            && find_address(&mut self.addresses, external)
+                .is_some_and(|it| it.can_preserve_source_port(key.protocol, key.src, now, linger))
     }
 
     /// Checks whether this node's blocks of `external` have a port for a new session with `key`, without allocating it.
@@ -119,11 +121,13 @@ impl Nat {
         let linger = self.settings.port_linger_time;
         address.reclaim_expired_ports(kind, now, linger, super::MAX_PORTS_RECLAIMED_IF_NONE_FREE);
         let space = address.port_space(kind);
-        let has_port = space.free_port_count() > 0
+        let has_port = space.has_free_port_within(self.limits)
             || space.has_sessions_of(key.src)
             || (0..MAX_PORT_SHARING_ATTEMPTS).any(|_| {
                 let port = address.port_space(kind).random_port(&mut self.random);
-                port.is_some_and(|it| address.is_port_free_for(key, it))
+                port.is_some_and(|it| {
+                    self.limits.may_allocate(it) && address.is_port_free_for(key, it)
+                })
             });
         has_port.then_some(()).ok_or(DropReason::NatExhausted)
     }
