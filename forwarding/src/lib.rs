@@ -89,7 +89,7 @@ pub use model::error::{ReconfigureError, StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{Encapsulation, FastPathPreference, InterfacePlan, Plan};
 pub use model::routing::{
-    FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing,
+    FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing, UplinkTrial,
 };
 pub use model::shaping::ShapingPlan;
 pub use model::tunnel::{TunnelPlan, TunnelTransport};

@@ -22,6 +22,7 @@ mod replica;
 pub(crate) mod service_paths;
 mod socket_directory;
 pub(crate) mod tunnel_networks;
+mod unanswered_uplinks;
 mod updates;
 mod uplink_health;
 mod view;

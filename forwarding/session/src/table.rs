@@ -31,6 +31,7 @@ mod session;
 mod tombstones;
 mod traffic_scan;
 mod translation;
+mod uplink_evidence;
 
 use types::{
     Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId, SessionLimits,
@@ -54,6 +55,9 @@ pub use relayed::relay_hop;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
 pub use translation::Translation;
+pub use uplink_evidence::{
+    Destination, ObservedUplinks, UplinkEvidence, UplinkSample, destination_of,
+};
 
 use accounting::Accounting;
 use changes::ChangeQueue;
@@ -120,6 +124,7 @@ pub struct SessionTable {
     accounting: Accounting,
     clients: client_traffic::ClientAccounting,
     traffic_scan: TrafficScan,
+    uplinks: uplink_evidence::UplinkSampler,
     /// Flows that are still to be removed from the XDP and TC maps.
     evicted_flows: Vec<EvictedFlow>,
     nat_collisions: u64,
@@ -141,6 +146,7 @@ impl SessionTable {
             accounting: Accounting::new(hasher.clone()),
             clients: client_traffic::ClientAccounting::default(),
             traffic_scan: TrafficScan::new(),
+            uplinks: uplink_evidence::UplinkSampler::default(),
             hosts: hosts::HostSessionCounts::new(hasher.clone()),
             cursors: eviction::EvictionCursors::default(),
             hasher,
@@ -198,6 +204,7 @@ impl SessionTable {
             return Err(DropReason::UnsolicitedInbound);
         }
         let session = Session::open(new, now);
+        self.uplinks.record_open(&session, now);
         self.accounting
             .stats_entry_for(&session)
             .stats
@@ -237,6 +244,9 @@ impl SessionTable {
         let after = session.tcp_state_and_established();
         if before == after {
             return SessionTransitions::default();
+        }
+        if !before.1 && volume.packets > 0 {
+            self.uplinks.record_handshake(session, hit.direction, now);
         }
         if session.offloaded.is_any_offloaded() && !session.is_offloadable() {
             offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);

@@ -1,13 +1,14 @@
 //! Publishes routes to the workers and reads the FIB.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use fib::Fib;
+use session::table::UplinkSample;
 use types::Hop;
 
 use crate::control::context::DataPlaneContext;
-use crate::model::routing::{ProbeResult, ProbeTarget, Routing};
+use crate::model::routing::{ProbeResult, ProbeTarget, Routing, UplinkTrial};
 
 /// Publishes and reads the dynamic routing state.
 #[derive(Clone, Copy)]
@@ -53,6 +54,16 @@ impl RoutesHandle<'_> {
     /// The latest result for each path probe target that this node can ping in its current role.
     pub fn probe_results(self) -> BTreeMap<ProbeTarget, ProbeResult> {
         self.0.shared.path_probes.lock().results()
+    }
+
+    /// The samples of the sessions on [`crate::NextHopLiveness::observed_uplinks`] since the last call.
+    pub fn take_uplink_samples(self) -> VecDeque<UplinkSample> {
+        std::mem::take(&mut self.0.shared.uplink_samples.lock())
+    }
+
+    /// Replaces the trials that wait for a session.
+    pub fn set_uplink_trials(self, trials: Vec<UplinkTrial>) {
+        self.0.shared.set_uplink_trials(trials);
     }
 
     /// The current FIBs: first the configured routes, then the dynamic ones.

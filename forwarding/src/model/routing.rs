@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use fib::Fib;
 use session::policy::{ServiceRoute, ServiceRoutePathId};
+use session::table::{Destination, ObservedUplinks};
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::ospf::AnnouncedRestart;
 use wire::{IpPacket, Payload};
@@ -88,6 +89,23 @@ pub struct NextHopLiveness {
     pub failed_paths: BTreeSet<ServiceRoutePathId>,
     /// Service paths that translated sessions must leave, because a preferred path is up again.
     pub paths_to_leave_for_failback: BTreeSet<ServiceRoutePathId>,
+    /// The next hops whose sessions are sampled; see [`crate::RoutesHandle::take_uplink_samples`].
+    pub observed_uplinks: ObservedUplinks,
+    /// Those through which sessions get no answer.
+    pub unanswered_uplinks: BTreeSet<Hop>,
+    /// Those that count as dead for that reason.
+    pub avoided_uplinks: BTreeSet<Hop>,
+}
+
+/// A request to open one session with another next-hop state, if that makes it take or avoid `hop`.
+#[derive(Debug)]
+pub struct UplinkTrial {
+    /// The next hop under test.
+    pub hop: Hop,
+    /// The session must be for one of these.
+    pub destinations: BTreeSet<Destination>,
+    /// The state with which the session is routed.
+    pub next_hops: Arc<NextHopLiveness>,
 }
 
 /// An address that is pinged through one next hop.
@@ -112,7 +130,9 @@ impl NextHopLiveness {
     /// Whether no failure of `hop` is known.
     #[must_use]
     pub fn is_live(&self, hop: Hop) -> bool {
-        !self.links_down.contains(&hop.interface) && !self.dead_gateways.contains(&hop)
+        !self.links_down.contains(&hop.interface)
+            && !self.dead_gateways.contains(&hop)
+            && !self.avoided_uplinks.contains(&hop)
     }
 
     /// Whether `hop` is live and passes the probes of `route`.
@@ -132,6 +152,9 @@ impl PartialEq for NextHopLiveness {
             && self.probe_interval_s_by_target == other.probe_interval_s_by_target
             && self.failed_paths == other.failed_paths
             && self.paths_to_leave_for_failback == other.paths_to_leave_for_failback
+            && self.observed_uplinks == other.observed_uplinks
+            && self.unanswered_uplinks == other.unanswered_uplinks
+            && self.avoided_uplinks == other.avoided_uplinks
             && self.live_routes.checksum() == other.live_routes.checksum()
     }
 }

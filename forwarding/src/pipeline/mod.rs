@@ -62,6 +62,7 @@ mod tunnel;
 mod tunnel_path;
 mod tunnel_routes;
 mod uplink_move;
+mod uplink_trial;
 
 use types::DropReason;
 use wire::packet::{Frame, parse};

@@ -30,6 +30,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return done;
             }
             let known = self.state.table.lookup(key);
+            if let Some(hit) = known {
+                self.state
+                    .table
+                    .record_icmp_error(hit, packet.ip.src, self.env.now);
+            }
             if let Some(hit) = known.filter(|it| self.is_local_service_session(*it)) {
                 return self.handle_session_packet(interface, packet, hit, None);
             }
@@ -54,6 +59,30 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             return outcome;
         }
+        if matches!(segment, None | Some(SegmentKind::Syn))
+            && let Some(env) = &self.env.take_uplink_trial(interface, key)
+        {
+            let mut trial = Pipeline {
+                env,
+                state: &mut *self.state,
+                out: &mut *self.out,
+                shaping: self.shaping,
+            };
+            let outcome = trial.handle_first_packet(interface, packet, key, segment);
+            self.start_trial_timer(key);
+            return outcome;
+        }
+        self.handle_first_packet(interface, packet, key, segment)
+    }
+
+    /// Opens a session for a transit packet, on the node that will own it.
+    fn handle_first_packet(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        segment: Option<SegmentKind>,
+    ) -> Result<Outcome, DropReason> {
         if self.would_be_owned_by_peer(interface, key) {
             return self.relay_to_owner_node(interface, packet);
         }

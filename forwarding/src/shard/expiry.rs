@@ -23,6 +23,8 @@ pub(super) const POLL_AFTER_ROLE_OR_CONFIG_CHANGE: Duration = Duration::from_sec
 impl Shard {
     /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
     pub fn expire_sessions_and_frames(&mut self, out: &mut impl Outbox) -> bool {
+        self.pipeline(out).end_unanswered_trials();
+        self.report_uplink_samples();
         let now = self.env.now;
         let reset_at = self.state.offload_counters_reset_at;
         let (table, ended) = (&mut self.state.table, &mut self.state.ended_sessions);
@@ -63,6 +65,12 @@ impl Shard {
         more
     }
 
+    fn report_uplink_samples(&mut self) {
+        let uplinks = &self.env.routing.next_hops.observed_uplinks;
+        self.env
+            .queue_uplink_samples(self.state.table.take_uplink_samples(uplinks));
+    }
+
     /// Repeats the resolution requests for queued frames, because the neighbour actor's queue may have been full.
     fn retry_neighbor_resolution(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
@@ -92,7 +100,11 @@ impl Shard {
         let pending = self.state.frames_awaiting_neighbor.next_deadline();
         let fragments = self.state.fragment_tracker.next_deadline();
         let peers = self.next_svr_timer_deadline();
-        [pending, fragments, peers].into_iter().flatten().min()
+        let trial = self.state.trial_sessions.front().map(|it| it.1);
+        [pending, fragments, peers, trial]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Whether the shard has work in progress that has no deadline of its own, and so needs the regular tick.
@@ -109,8 +121,10 @@ impl Shard {
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
     pub(crate) fn sample_session_traffic(&mut self, out: &impl Outbox) -> Instant {
         let table = &mut self.state.table;
-        table.scan_traffic(self.env.now, |session, direction| {
+        let next_at = table.scan_traffic(self.env.now, |session, direction| {
             fast_path_traffic(out, session, direction).volume
-        })
+        });
+        self.report_uplink_samples();
+        next_at
     }
 }

@@ -82,6 +82,8 @@ pub(crate) struct ShardState {
     pub(crate) periodic_wakeups_until: Instant,
     pub(crate) reporting_connections: Vec<ReportingConnection>,
     pub(crate) next_reporting_expiry: Instant,
+    /// The sessions that test an uplink, each with the time by which it must be answered.
+    pub(crate) trial_sessions: VecDeque<(types::SessionId, Instant)>,
     /// A reusable buffer of ended sessions whose NAT mappings are still to be released.
     pub(crate) ended_sessions: Vec<SessionRecord>,
 }
@@ -132,6 +134,7 @@ impl ShardState {
             periodic_wakeups_until: Instant::START,
             reporting_connections: Vec::new(),
             next_reporting_expiry: Instant::START,
+            trial_sessions: VecDeque::new(),
             ended_sessions: Vec::new(),
         }
     }

@@ -20,7 +20,7 @@ use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
 use crate::io::port::{Offload, Port};
-use crate::model::routing::Routing;
+use crate::model::routing::{Routing, UplinkTrial};
 use crate::model::site_networks::SeenClientNetworks;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
@@ -78,6 +78,10 @@ pub struct SharedState {
     /// Probed gateways that answered their last probe.
     pub(crate) responsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
+    /// Samples of the sessions on uplinks, until the node takes them.
+    pub uplink_samples: Mutex<std::collections::VecDeque<session::table::UplinkSample>>,
+    pub(crate) uplink_trials: Mutex<Vec<UplinkTrial>>,
+    pub(crate) has_uplink_trials: AtomicBool,
     pub(crate) unanswered_pings: Mutex<PendingEchoes>,
     pub(crate) capture_tap: ArcSwapOption<CaptureTap>,
     /// Reusable buffers for frames that are handed between workers.
@@ -136,6 +140,9 @@ impl SharedState {
             gateway_round_trips: Mutex::default(),
             responsive_gateways: Mutex::default(),
             path_probes: Mutex::default(),
+            uplink_samples: Mutex::default(),
+            uplink_trials: Mutex::default(),
+            has_uplink_trials: AtomicBool::new(false),
             unanswered_pings: Mutex::default(),
             capture_tap: ArcSwapOption::empty(),
             first_packet_epoch: PerGroup::default(),
@@ -162,6 +169,14 @@ impl SharedState {
     pub fn set_cluster_version(&self, version: types::ClusterVersion) {
         let is_17 = version >= types::ClusterVersion::V17;
         self.is_cluster_version_17.store(is_17, Ordering::Relaxed);
+    }
+
+    /// Replaces the trials that wait for a session.
+    pub fn set_uplink_trials(&self, trials: Vec<UplinkTrial>) {
+        let mut waiting = self.uplink_trials.lock();
+        self.has_uplink_trials
+            .store(!trials.is_empty(), Ordering::Relaxed);
+        *waiting = trials;
     }
 
     pub(crate) fn allocate_unique_shard_id(&self) -> u16 {

@@ -14,6 +14,7 @@ pub(crate) mod office;
 pub(crate) mod on_link_gateways;
 pub(crate) mod sip;
 pub(crate) mod trunks;
+pub(crate) mod unanswered_uplinks;
 pub(crate) mod uplinks;
 
 use std::process::{Command, Stdio};

@@ -113,6 +113,7 @@ const SUITES: &[Suite] = &[
     ("diagnostics", gateway::diagnostics::CASES),
     ("capacity", gateway::capacity::CASES),
     ("multi_wan", gateway::multi_wan::CASES),
+    ("unanswered_uplinks", gateway::unanswered_uplinks::CASES),
     ("multicast", gateway::multicast::CASES),
     ("mdns", gateway::mdns::CASES),
     ("nat", gateway::nat::CASES),

@@ -5,6 +5,7 @@
 //! - [`verdict`]: the health of the pair.
 //! - [`sync_state`]: whether the session table is complete.
 //! - [`port_keeping`]: which source ports a node may keep.
+//! - [`uplink`]: whether an uplink carries the users' sessions.
 //! - [`quorum_policy`]: whether to force quorum without the peer.
 //! - [`explain`]: the predicted effect of a failure.
 //! - [`placement`]: whether to switch over to the peer.
@@ -25,6 +26,7 @@ pub mod readiness;
 pub mod report;
 pub mod sync_state;
 pub mod timeline;
+pub mod uplink;
 pub mod verdict;
 
 pub use readiness::{NodeRole, NotReadyReason, ReadinessAssessment, ReadinessFacts};

@@ -322,6 +322,15 @@ impl ServiceMonitor {
             let message = format!("gateway {gateway} fails its probes on {interface}");
             self.add_fault(impact, "gateway-down", &subject, message);
         }
+        for hop in &next_hops.unanswered_uplinks {
+            let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
+            let family = if gateway.is_ipv4() { "IPv4" } else { "IPv6" };
+            let subject = format!("beyond {gateway} on {interface}");
+            let message = format!(
+                "{family} sessions on uplink {interface} get no answer from beyond its gateway {gateway}"
+            );
+            self.add_fault(impact, "service-path-down", &subject, message);
+        }
         for (subject, message) in failed_path_alarm_texts(&self.view) {
             self.add_fault(impact, "service-path-down", &subject, message);
         }

@@ -13,6 +13,7 @@ use vrrp::{NeighborReachability, NeighborStatus};
 use super::RoutingContext;
 use super::peer_failures::{PeerReportedPathFailures, gateway_id};
 use super::service_paths::{PathObservations, ServicePaths};
+use super::unanswered_uplinks::UnansweredUplinks;
 use crate::plan::routes::ConfiguredRouting;
 
 /// The interval for reading next-hop probe results while a next hop is failing or has missed a probe.
@@ -33,6 +34,7 @@ pub(super) struct NextHopMonitor {
     intent: Arc<ConfiguredRouting>,
     pub(super) service_paths: ServicePaths,
     peer_failures: PeerReportedPathFailures,
+    uplinks: UnansweredUplinks,
     /// The interfaces on which this node was standby at the last poll.
     standby_interfaces: BTreeSet<Giid>,
     /// The next hop of each static route in [`ConfiguredRouting::plain_static_routes`], in the same order.
@@ -58,6 +60,15 @@ impl NextHopMonitor {
         let hop_of = |it| static_route_next_hop(intent, it);
         self.static_route_hops = intent.plain_static_routes.iter().map(hop_of).collect();
         self.service_paths.configure(authority, router, node);
+        let is_default = intent
+            .plain_static_routes
+            .iter()
+            .map(|it| it.prefix.prefix_len() == 0);
+        let static_hops = self.static_route_hops.iter().zip(is_default);
+        let static_hops = static_hops.filter_map(|(hop, is_default)| Some(((*hop)?, is_default)));
+        let hops = self.service_paths.outbound_hops().chain(static_hops);
+        self.uplinks
+            .configure(node, hops, self.service_paths.hops_with_probes());
         self.intent = Arc::clone(intent);
         (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
     }
@@ -128,6 +139,12 @@ impl NextHopMonitor {
         if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
+        self.uplinks.publish_trials(
+            ctx,
+            (&self.intent, &self.state),
+            &self.standby_interfaces,
+            now,
+        );
         let period = if self.are_links_and_probes_healthy(ctx) {
             POLL_INTERVAL_WHILE_HEALTHY
         } else {
@@ -145,6 +162,7 @@ impl NextHopMonitor {
             |it| self.intent.tunnel_names.contains_key(it) && self.state.links_down.contains(it);
         self.failing_links.keys().all(is_down_tunnel)
             && self.failing_gateways.is_empty()
+            && !self.uplinks.is_undecided(ctx.clock.now())
             && silent.all(|hop| self.standby_interfaces.contains(&hop.interface))
             && self
                 .service_paths
@@ -169,6 +187,8 @@ impl NextHopMonitor {
         self.peer_failures
             .update(ctx, &next.probed_gateways, &standby);
         next.dead_gateways.extend(&self.peer_failures.dead_gateways);
+        let reported = &self.peer_failures.failed_gateway_and_path_ids;
+        self.uplinks.update(ctx, (&standby, reported), next);
         let routing = ctx.snapshot.get().routing.clone();
         let route = |target| lookup_next_hop(&routing, &self.intent, target);
         let seen = PathObservations {
@@ -186,7 +206,9 @@ impl NextHopMonitor {
         let state = &self.state;
         let dead = state.dead_gateways.intersection(&state.probed_gateways);
         let gateways = dead.copied().map(gateway_id);
-        let ids = gateways.chain(self.service_paths.failed_path_ids());
+        let ids = gateways
+            .chain(self.uplinks.failure_ids())
+            .chain(self.service_paths.failed_path_ids());
         ids.take(MAX_FAILURES_PER_STATUS_MESSAGE).collect()
     }
 
@@ -194,6 +216,15 @@ impl NextHopMonitor {
         let dead = &next.dead_gateways;
         for hop in dead.symmetric_difference(&self.state.dead_gateways) {
             let state = if dead.contains(hop) { "dead" } else { "live" };
+            tracing::warn!(event = "next-hop", gateway = %hop.neighbor, state, "next hop changed state");
+        }
+        let avoided = &next.avoided_uplinks;
+        for hop in avoided.symmetric_difference(&self.state.avoided_uplinks) {
+            let state = if avoided.contains(hop) {
+                "unanswered"
+            } else {
+                "live"
+            };
             tracing::warn!(event = "next-hop", gateway = %hop.neighbor, state, "next hop changed state");
         }
         let routes = self

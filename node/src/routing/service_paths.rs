@@ -9,7 +9,6 @@ use config::valid::{
     Authority, DhcpRole, Node, ReachabilityDetection, Router, Service, SourceNatMode,
 };
 use forwarding::{NextHopLiveness, ProbeResult, ProbeTarget};
-use ipnet::Ipv4Net;
 use session::policy::{NextHop, ServiceRoute, ServiceRoutePathId, ServiceRouting};
 use types::{Giid, Hop, Instant, Name};
 
@@ -30,6 +29,7 @@ pub(crate) enum PathFault {
     ServerDown,
     ProbeFailed,
     HoldDown,
+    Unanswered,
 }
 
 impl PathFault {
@@ -42,6 +42,7 @@ impl PathFault {
             Self::ServerDown => "server-down",
             Self::ProbeFailed => "probe-failed",
             Self::HoldDown => "hold-down",
+            Self::Unanswered => "unanswered",
         }
     }
 }
@@ -58,6 +59,8 @@ pub(crate) struct ServicePath {
     hop: Option<Hop>,
     /// Whether the path should lead to the Internet, but its provider has assigned no router, or no prefix that it needs.
     has_incomplete_lease: bool,
+    /// Whether the service is for all destinations of the path's family.
+    is_default: bool,
     /// Whether another route of the service could serve this route's tenants without its NAT target.
     has_other_server: bool,
     reachability: Option<ReachabilityDetection>,
@@ -71,7 +74,7 @@ pub(crate) struct PathStatus {
     /// The path's resolved next hop. Without a gateway, its neighbour is the unspecified address.
     pub(crate) hop: Option<Hop>,
     pub(crate) fault: Option<PathFault>,
-    /// Whether the path is usable: it has no fault, or only a failed probe that is not enforced.
+    /// Whether the path is usable: it has no fault, or one for which it is not left.
     pub(crate) is_up: bool,
     /// Whether new sessions of at least one tenant use this path.
     pub(crate) is_selected: bool,
@@ -139,8 +142,9 @@ impl ServicePaths {
             ] {
                 let is_of_family = |ip: IpAddr| ip.is_ipv4() == ip_family_marker.is_ipv4();
                 let is_offered = prefixes.iter().any(|it| is_of_family(it.addr()));
-                let is_default =
-                    ip_family_marker.is_ipv4() && prefixes.contains(&Ipv4Net::default().into());
+                let is_default = prefixes
+                    .iter()
+                    .any(|it| it.prefix_len() == 0 && is_of_family(it.addr()));
                 let is_usable = |it: &&ServiceRoute| it.target.map_or(is_offered, is_of_family);
                 for route in set.routes.iter().filter(is_usable) {
                     let mut candidates = resolver.routes_of(service).iter();
@@ -155,10 +159,13 @@ impl ServicePaths {
                             ip_family_marker,
                             hop,
                             has_incomplete_lease: hop.is_some_and(|it| {
-                                is_default && without_router.contains(&it.interface)
+                                is_default
+                                    && ip_family_marker.is_ipv4()
+                                    && without_router.contains(&it.interface)
                                     || lacks_advertised_router(it, node)
                                     || lacks_delegated_prefix(it, service, node)
                             }),
+                            is_default,
                             has_other_server,
                             reachability: configured.and_then(|it| it.options.reachability.clone()),
                             failback_delay: configured.and_then(|it| it.options.failback_delay),
@@ -175,6 +182,23 @@ impl ServicePaths {
 
     pub(super) fn hops(&self) -> impl Iterator<Item = &Hop> {
         self.paths.iter().filter_map(|it| it.hop.as_ref())
+    }
+
+    /// The next hops of the paths without a NAT target, each with whether its service is for all destinations.
+    pub(super) fn outbound_hops(&self) -> impl Iterator<Item = (Hop, bool)> {
+        let outbound = self.paths.iter().filter(|it| it.route.target.is_none());
+        outbound.filter_map(|it| Some((it.hop?, it.is_default)))
+    }
+
+    /// The next hops through which some path has a probe address.
+    pub(super) fn hops_with_probes(&self) -> BTreeSet<Hop> {
+        let probed = |path: &Arc<ServicePath>| {
+            let (hop, mut probes) = (path.hop?, path.reachability.as_ref()?.probes.iter());
+            probes
+                .any(|it| probe_targets(it, hop).next().is_some())
+                .then_some(hop)
+        };
+        self.paths.iter().filter_map(probed).collect()
     }
 
     /// The servers of port forwards that are probed like gateways, as of the last [`ServicePaths::update`].
@@ -263,6 +287,7 @@ impl ServicePaths {
                 Some(PathFault::NoAddress)
             }
             Some(_) if path.has_incomplete_lease => Some(PathFault::NoRoute),
+            Some(hop) if state.unanswered_uplinks.contains(&hop) => Some(PathFault::Unanswered),
             Some(hop) if !state.is_live(hop) => Some(PathFault::GatewayDown),
             Some(hop) => {
                 let silent = path.server_to_probe(hop).filter(|it| !state.is_live(*it));
@@ -273,7 +298,8 @@ impl ServicePaths {
             path: Arc::clone(path),
             hop,
             fault,
-            is_up: fault.is_none(),
+            is_up: fault.is_none()
+                || fault == Some(PathFault::Unanswered) && hop.is_some_and(|it| state.is_live(it)),
             is_selected: false,
             probe_results: Vec::new(),
         }

@@ -19,8 +19,9 @@ impl RoutingSnapshot {
         let mut paths = self.service_paths.iter();
         if hop.is_some_and(|it| self.routing.next_hops.dead_gateways.contains(&it)) {
             UplinkHealth::GatewayDown
-        } else if paths
-            .any(|it| it.fault == Some(PathFault::ProbeFailed) && it.hop.is_some_and(is_here))
+        } else if hop.is_some_and(|it| self.routing.next_hops.unanswered_uplinks.contains(&it))
+            || paths
+                .any(|it| it.fault == Some(PathFault::ProbeFailed) && it.hop.is_some_and(is_here))
         {
             UplinkHealth::ProbesFail
         } else {

@@ -57,7 +57,8 @@ pub(crate) fn failed_path_alarm_texts(ctx: &NodeView) -> Vec<(String, String)> {
     let statuses = Arc::clone(&ctx.routing.get().service_paths);
     let names = interface_names(ctx);
     let alarm = |status: &PathStatus| {
-        let fault = status.fault?;
+        // An unanswered uplink has one alarm for all of its paths.
+        let fault = status.fault.filter(|it| *it != PathFault::Unanswered)?;
         let interface = names.get(&status.hop?.interface)?;
         let (route, service) = (&status.path.route.name, &status.path.service);
         let subject = format!("{route} by {interface} ({})", address_family(status));

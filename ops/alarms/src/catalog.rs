@@ -99,7 +99,7 @@ pub static CATALOG: &[AlarmDefinition] = &[
     },
     AlarmDefinition {
         kind: "service-path-down", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (1, 1),
-        cause: "A path of a service-route fails its probes, or has no link, address or live gateway.",
+        cause: "A path of a service-route fails its probes, or has no link, address or live gateway, or an uplink's sessions get no answer.",
         impact: "Sessions take another route of the service, if one is up. Those with source NAT reconnect.",
         next_step: "See the reason in 'tandem show service-path', and check the provider or server.",
     },

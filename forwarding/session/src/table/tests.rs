@@ -8,6 +8,7 @@ mod migration;
 mod offload;
 mod publish;
 mod traffic_scan;
+mod uplink_evidence;
 
 use core::time::Duration;
 

@@ -181,6 +181,8 @@ impl SessionTable {
         snapshot.bytes_per_second =
             u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
         self.traffic_scan.put_snapshot(index, snapshot);
+        self.uplinks
+            .record_scan(session, traffic, self.traffic_scan.round_started);
         self.accounting.add_traffic(session, traffic);
         self.clients.add_open_session(session, traffic);
     }

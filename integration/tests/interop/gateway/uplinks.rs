@@ -42,7 +42,7 @@ router pair service-route far next-hop a two gateway-ip 198.51.100.10
 router pair service-route far next-hop b two gateway-ip 198.51.100.10
 ";
 
-const DEFAULT_ROUTES_CONFIG: &str = "\
+pub(super) const DEFAULT_ROUTES_CONFIG: &str = "\
 router pair routing default-instance static-route 0.0.0.0/0 1 next-hop 203.0.113.10
 router pair routing default-instance static-route 0.0.0.0/0 9 next-hop 198.51.100.10
 ";

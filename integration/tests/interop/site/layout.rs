@@ -12,6 +12,11 @@ use super::machine::tandem_command;
 
 /// The IPv4 address of the DNS resolver and server on the Internet, behind all providers.
 pub(super) const INTERNET_HOST: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
+/// Further addresses of that host. One silent server does not show that an uplink is dead.
+pub(super) const OTHER_INTERNET_HOSTS: [Ipv4Addr; 2] = [
+    Ipv4Addr::new(198, 18, 200, 81),
+    Ipv4Addr::new(198, 18, 200, 82),
+];
 pub(super) const INTERNET_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
 /// An IPv6 address of the first LAN's static host, which only a firewall rule makes reachable from the Internet.
 pub(super) const LAN_SERVER_PUBLIC_IPV6: Ipv6Addr =

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use lab::topology::Side;
 
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA_DEVICE, SiteLayout, SiteSpec};
+use super::layout::{HA_DEVICE, SiteLayout, SiteSpec, WAN_DEVICE};
 
 /// In a [`FaultRound`], denotes the node that is active when the round starts.
 pub(super) const ACTIVE_SIDE: Side = Side::A;
@@ -115,9 +115,9 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
         let fault = |it| Fault::Provider(uplink.device, it);
         providers.push(fault(ProviderFault::Unreachable));
         providers.extend(uplink.uses_dhcp.then_some(fault(ProviderFault::DhcpDown)));
-        // Without probes, a failure beyond the gateway is a known issue.
-        let no_transit = fault(ProviderFault::NoTransit);
-        providers.extend(layout.probes_hosts_beyond_gateways().then_some(no_transit));
+        // Only probes can judge an uplink that no session uses.
+        let is_judged = uplink.device == WAN_DEVICE || layout.probes_hosts_beyond_gateways();
+        providers.extend(is_judged.then_some(fault(ProviderFault::NoTransit)));
     }
     let mut servers = vec![Fault::ResolverDown];
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));

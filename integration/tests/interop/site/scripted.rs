@@ -264,6 +264,39 @@ pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
     })
 }
 
+/// Checks that a DHCP or PPPoE uplink that forwards no IPv4 is reported, and left if there is another, without any probe.
+fn expect_recovery_from_a_provider_without_transit(
+    sandbox: &Sandbox,
+    layout: SiteLayout,
+) -> Result<()> {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(layout), |run| {
+        let fault = Fault::Provider(WAN_DEVICE, ProviderFault::NoTransit);
+        run.await_ha_status_protected()?;
+        run.await_working_services()?;
+        run.inject(fault)?;
+        run.check_invariants_until("the verdict to name the uplink", MAX_OUTAGE, |run| {
+            status::sole_active_status(&run.latest_node_statuses())
+                .filter(|it| it.failed_checks_mention_any(&["beyond"]))
+                .map(drop)
+        })?;
+        run.check_invariants_for(MAX_OUTAGE + Duration::from_secs(2))?;
+        run.repair(fault)?;
+        run.await_recovery().map(drop)
+    })
+}
+
+pub(super) fn sole_uplink_without_transit_is_reported(sandbox: &Sandbox) -> Result<()> {
+    expect_recovery_from_a_provider_without_transit(sandbox, SiteLayout::Setup)
+}
+
+pub(super) fn dhcp_uplink_without_transit_is_left(sandbox: &Sandbox) -> Result<()> {
+    expect_recovery_from_a_provider_without_transit(sandbox, SiteLayout::Extended)
+}
+
+pub(super) fn pppoe_uplink_without_ipv4_transit_is_left(sandbox: &Sandbox) -> Result<()> {
+    expect_recovery_from_a_provider_without_transit(sandbox, SiteLayout::Broadband)
+}
+
 pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
     sandbox: &Sandbox,
 ) -> Result<()> {

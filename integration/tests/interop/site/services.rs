@@ -14,7 +14,7 @@ use super::clients::dhcp::{self, Dhclient};
 use super::clients::{Client, ClientResults, datagram, dns, network_boot, tcp};
 use super::layout::{
     INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, NO_NAT_RULE_SERVER,
-    SOURCE_NAT_RULE_PUBLIC_ADDRESS, SOURCE_NAT_RULE_SERVER, WAN_DEVICE,
+    OTHER_INTERNET_HOSTS, SOURCE_NAT_RULE_PUBLIC_ADDRESS, SOURCE_NAT_RULE_SERVER, WAN_DEVICE,
 };
 use super::machine::SSH_PORT;
 use super::model::ServiceDependency;
@@ -76,6 +76,14 @@ impl Services {
             &[ServiceDependency::Lan(*lan), ServiceDependency::AnyUplink],
             client,
         )?;
+        for server in OTHER_INTERNET_HOSTS {
+            services.start_client(
+                &format!("new TCP to {server}"),
+                static_host,
+                &[ServiceDependency::Lan(*lan), ServiceDependency::AnyUplink],
+                tcp::new_connection_client((server, WEB_PORT).into()),
+            )?;
+        }
         if topology.layout.exposes_linux_host_service() {
             let client = tcp::new_connection_client((lan.address(1), SSH_PORT).into());
             services.start_client(

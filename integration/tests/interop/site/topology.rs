@@ -28,8 +28,8 @@ use super::broadband::STATIC_HOST_INTERFACE_ID;
 use super::broadband::dynamic_dns::DynamicDns;
 use super::broadband::provider::{Delegation, start_concentrator};
 use super::layout::{
-    INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, NO_NAT_RULE_SERVER, OUT_OF_SUBNET_GATEWAY,
-    SOURCE_NAT_RULE_SERVER, SiteLayout, Uplink, WAN_DEVICE,
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, NO_NAT_RULE_SERVER, OTHER_INTERNET_HOSTS,
+    OUT_OF_SUBNET_GATEWAY, SOURCE_NAT_RULE_SERVER, SiteLayout, Uplink, WAN_DEVICE,
 };
 use super::remote_site::RemoteSite;
 use super::tunnel_peers::{TunnelPeer, TunnelPeers};
@@ -82,6 +82,21 @@ pub(super) struct Provider {
     current: Uplink,
 }
 
+fn build_internet_host(switch: &Switch) -> Result<Host> {
+    let internet = new_host(switch, "inet", INTERNET_BRIDGE_NAME)?;
+    for address in [INTERNET_HOST].into_iter().chain(OTHER_INTERNET_HOSTS) {
+        run_on_host(
+            &internet,
+            &format!("ip address add {address}/24 dev {HOST_DEVICE}"),
+        )?;
+    }
+    run_on_host(
+        &internet,
+        &format!("ip address add {INTERNET_HOST_V6}/64 dev {HOST_DEVICE}"),
+    )?;
+    Ok(internet)
+}
+
 impl Topology {
     pub(super) fn build(layout: SiteLayout, directory: &Path) -> Result<Self> {
         let switch = Switch::new("switch")?;
@@ -90,15 +105,7 @@ impl Topology {
         }
         let vlans: Vec<_> = layout.lans().iter().filter_map(|it| it.vlan).collect();
         let trunks = build_trunks(&switch, &vlans)?;
-        let internet = new_host(&switch, "inet", INTERNET_BRIDGE_NAME)?;
-        run_on_host(
-            &internet,
-            &format!("ip address add {INTERNET_HOST}/24 dev {HOST_DEVICE}"),
-        )?;
-        run_on_host(
-            &internet,
-            &format!("ip address add {INTERNET_HOST_V6}/64 dev {HOST_DEVICE}"),
-        )?;
+        let internet = build_internet_host(&switch)?;
         let lans = layout
             .lans()
             .into_iter()

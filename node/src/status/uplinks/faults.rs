@@ -95,6 +95,11 @@ impl UplinkView<'_> {
         if routing.routing.next_hops.dead_gateways.contains(&hop) {
             return Some(format!("the gateway {} does not answer", hop.neighbor));
         }
+        if routing.routing.next_hops.unanswered_uplinks.contains(&hop) {
+            return Some(format!(
+                "{name} sessions get no answer from beyond the gateway"
+            ));
+        }
         self.paths.iter().find(|it| it.hop == hop && !it.is_up)?;
         let mut statuses = routing
             .service_paths
@@ -109,6 +114,7 @@ impl UplinkView<'_> {
             | PathFault::NoAddress
             | PathFault::LinkDown
             | PathFault::GatewayDown
+            | PathFault::Unanswered
             | PathFault::ServerDown => {
                 format!("its {name} route is down; see 'tandem show service-path'")
             }
