@@ -40,23 +40,21 @@ impl ShardState {
     }
 
     /// Removes flows from the fast path whose sessions have ended or need their packets in user space again. Adds the
-    /// flows' traffic counters to the sessions that remain.
+    /// flows' traffic counters to their sessions.
     pub(crate) fn evict_pending_fast_path_flows(&mut self, out: &mut impl Outbox) {
         let mut wanted = Vec::new();
         while let Some(flow) = self.table.pop_fast_path_removal() {
-            match self.table.session_of_fast_path_flow(&flow) {
-                Some(_) => wanted.push(flow),
-                None => out.evict_flow_discarding_counters(flow.ingress, &flow.key),
+            if self.table.wants_counters_of(&flow) {
+                wanted.push(flow);
+            } else {
+                out.evict_flow_discarding_counters(flow.ingress, &flow.key);
             }
         }
-        if wanted.is_empty() {
-            return;
+        if !wanted.is_empty() {
+            let credit = |flow: &_, usage| self.table.credit_evicted_flow(flow, usage);
+            out.evict_flows_keeping_counters(&wanted, credit);
+            self.table.count_ended_sessions();
         }
-        out.evict_flows_keeping_counters(&wanted, |flow, usage| {
-            if let Some(hit) = self.table.session_of_fast_path_flow(flow) {
-                self.table.add_offloaded_traffic(hit, usage);
-            }
-        });
     }
 }
 

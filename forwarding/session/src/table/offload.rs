@@ -76,7 +76,7 @@ pub struct EvictedFlow {
     /// The flow's ingress key.
     pub key: FlowKey,
     /// The session that gets the flow's counters; `None` for a reporting flow, which has none.
-    session: Option<SessionId>,
+    pub(super) session: Option<SessionId>,
     direction: Direction,
 }
 
@@ -194,25 +194,28 @@ impl SessionTable {
         }
     }
 
-    /// Dequeues a flow that must be removed from the fast path. If its session still exists (see `session_of_fast_path_flow`),
-    /// the caller credits it with the flow's traffic.
+    /// Dequeues a flow that must be removed from the fast path. If [`SessionTable::wants_counters_of`] says so, the
+    /// caller passes the flow's traffic to [`SessionTable::credit_evicted_flow`].
     pub fn pop_fast_path_removal(&mut self) -> Option<EvictedFlow> {
         self.evicted_flows.pop()
     }
 
-    /// The session of a flow that was removed from the fast path, if the session still exists. It is looked up by ID,
-    /// so it is found even if its SVR waypoints, and thus its keys, have changed.
-    pub fn session_of_fast_path_flow(&self, flow: &EvictedFlow) -> Option<SessionMatch> {
-        Some(SessionMatch {
-            slot: self.find(flow.session?)?,
-            direction: flow.direction,
-        })
+    /// Whether the traffic of an evicted flow counts towards a session, which may just have ended.
+    pub fn wants_counters_of(&self, flow: &EvictedFlow) -> bool {
+        let is_known = |id| self.find(id).is_some() || self.traffic_scan.ended.contains_key(&id);
+        flow.session.is_some_and(is_known)
     }
 
-    /// Adds an evicted flow's fast path traffic to its session.
-    pub fn add_offloaded_traffic(&mut self, hit: SessionMatch, usage: OffloadUsage) {
-        if let Some((session, last)) = self.sessions.get_mut(hit.slot.0).zip(usage.last_packet_at) {
-            session.add_traffic(hit.direction, usage.volume, last);
+    /// Adds an evicted flow's fast path traffic to its session. That is looked up by ID, so it is found even if its SVR
+    /// waypoints, and thus its keys, have changed.
+    pub fn credit_evicted_flow(&mut self, flow: &EvictedFlow, usage: OffloadUsage) {
+        let Some((id, last)) = flow.session.zip(usage.last_packet_at) else {
+            return;
+        };
+        let open = self.find(id).and_then(|slot| self.sessions.get_mut(slot.0));
+        let ended = self.traffic_scan.ended.get_mut(&id).map(|(it, _)| it);
+        if let Some(session) = open.or(ended) {
+            session.add_traffic(flow.direction, usage.volume, last);
         }
     }
 }

@@ -89,11 +89,15 @@ impl SessionTable {
     pub(super) fn remove_without_publishing(&mut self, index: u32) -> Option<SessionRecord> {
         let mut session = self.remove_leaving_flows_offloaded(index)?;
         let snapshot = self.traffic_scan.take_counter_snapshot(index);
-        let rest = snapshot.traffic_since_last_scan(&session);
-        self.accounting.add_traffic(&session, rest);
-        self.clients.add_ended_session(&session, rest);
         offload::queue_fast_path_session_removal(&mut session, &mut self.evicted_flows);
-        Some(session.to_record())
+        let (id, record) = (session.id(), session.to_record());
+        let mut last_evicted = self.evicted_flows.iter().rev().take(2);
+        if last_evicted.any(|it| it.session == Some(id)) && self.owns(id) {
+            self.traffic_scan.ended.insert(id, (session, snapshot));
+        } else {
+            self.count_ended_session(&session, snapshot);
+        }
+        Some(record)
     }
 
     /// Removes a session from the slab, indexes and timers, but leaves its flows offloaded so that it can migrate.

@@ -1,12 +1,13 @@
 //! Measures traffic by scanning the table incrementally and comparing each session's counters with the previous round.
 //! This adds no per-packet work and includes the fast path, which counts only per flow.
 //!
-//! A round takes one second, or longer at about 8,000 offloaded sessions per second. Offloaded traffic between a
-//! session's last scan and its end is not counted, unless a FIN evicted the flow first.
+//! A round takes one second, or longer at about 8,000 offloaded sessions per second. An ending session adds
+//! its traffic since the last scan.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
-use types::{Direction, Instant, TrafficCounts};
+use types::{Direction, Instant, SessionId, TrafficCounts};
 
 use super::{Session, SessionTable, Slot};
 use crate::slab::ChunkedVec;
@@ -67,17 +68,13 @@ impl CounterSnapshot {
         (self.bytes, self.packets) = ([forward.bytes, reverse.bytes], packets);
         traffic
     }
-
-    pub(super) fn traffic_since_last_scan(mut self, session: &Session) -> Traffic {
-        self.store_and_return_new_traffic(
-            BOTH_DIRECTIONS.map(|direction| session.traffic_counts(direction)),
-        )
-    }
 }
 
 #[derive(Debug)]
 pub(super) struct TrafficScan {
     snapshots: ChunkedVec<CounterSnapshot>,
+    /// The ended sessions that wait for the counters of their evicted flows.
+    pub(super) ended: BTreeMap<SessionId, (Session, CounterSnapshot)>,
     /// The next session table slot to scan; 0 between two passes.
     next_slot: u32,
     round_started: Instant,
@@ -90,6 +87,7 @@ impl TrafficScan {
     pub(super) const fn new() -> Self {
         Self {
             snapshots: ChunkedVec::new(),
+            ended: BTreeMap::new(),
             next_slot: 0,
             round_started: Instant::START,
             round_interval: MIN_SCAN_INTERVAL,
@@ -185,6 +183,20 @@ impl SessionTable {
             .record_scan(session, traffic, self.traffic_scan.round_started);
         self.accounting.add_traffic(session, traffic);
         self.clients.add_open_session(session, traffic);
+    }
+
+    /// Counts the last traffic of the ended sessions. Call it after [`SessionTable::credit_evicted_flow`].
+    pub fn count_ended_sessions(&mut self) {
+        while let Some((_, (session, snapshot))) = self.traffic_scan.ended.pop_first() {
+            self.count_ended_session(&session, snapshot);
+        }
+    }
+
+    pub(super) fn count_ended_session(&mut self, session: &Session, mut snapshot: CounterSnapshot) {
+        let counts = BOTH_DIRECTIONS.map(|direction| session.traffic_counts(direction));
+        let rest = snapshot.store_and_return_new_traffic(counts);
+        self.accounting.add_traffic(session, rest);
+        self.clients.add_ended_session(session, rest);
     }
 
     /// The session's rate between its last two scans, in bits per second; 0 if the peer node owns the session.

@@ -68,24 +68,22 @@ fn fast_path_counters_are_credited_to_the_original_session() {
         },
         last_packet_at: Some(at_second(5)),
     };
-    let same = table.session_of_fast_path_flow(&flow).unwrap();
-    assert_eq!(same, session_match(slot, FORWARD));
-    table.add_offloaded_traffic(same, offload_usage);
+    assert!(table.wants_counters_of(&flow));
+    table.credit_evicted_flow(&flow, offload_usage);
     let session = table.get(slot).unwrap();
     let counted = session.traffic_counts(FORWARD);
     assert_eq!((counted.packets, counted.bytes), (9, 820));
     assert_eq!(session.last_seen(), at_second(5));
 
     table.remove(slot);
-    assert_eq!(table.session_of_fast_path_flow(&flow), None);
+    assert!(!table.wants_counters_of(&flow));
     let again = NewSession {
         id: SessionId(77),
         ..new_tcp_session(1, Syn)
     };
     table.open(again, at_second(9)).unwrap();
-    assert_eq!(
-        table.session_of_fast_path_flow(&flow),
-        None,
+    assert!(
+        !table.wants_counters_of(&flow),
         "another session with its keys"
     );
 }

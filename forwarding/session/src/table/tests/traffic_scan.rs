@@ -84,6 +84,7 @@ fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
     let second = open_offloaded(&mut table, 2);
     assert_eq!(first, second);
     table.remove(second);
+    table.count_ended_sessions();
     table.take_per_service_stats();
     assert_eq!(
         scan_and_sum_bytes_and_packets(&mut table, 2, 0),
@@ -91,6 +92,30 @@ fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
     );
     assert_eq!(scan_and_sum_bytes_and_packets(&mut table, 3, 0), NO_TRAFFIC);
     assert_eq!(table.take_per_service_stats(), []);
+}
+
+#[test]
+fn offloaded_traffic_after_the_last_scan_is_counted_when_the_session_ends() {
+    let mut table = active_table();
+    let slot = open_offloaded(&mut table, 1);
+    scan_and_sum_bytes_and_packets(&mut table, 1, 7);
+    table.remove(slot);
+    let flow = table.pop_fast_path_removal().unwrap();
+    assert!(table.wants_counters_of(&flow));
+    let usage = OffloadUsage {
+        volume: TrafficCounts {
+            packets: 10,
+            bytes: 1_000,
+        },
+        last_packet_at: Some(at_second(1)),
+    };
+    table.credit_evicted_flow(&flow, usage);
+    table.count_ended_sessions();
+    assert!(!table.wants_counters_of(&flow));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 2, 0),
+        (300, 0, 3)
+    );
 }
 
 #[test]
@@ -187,6 +212,7 @@ fn client_sample_has_offloaded_uncollected_and_final_traffic_exactly_once() {
         at_second(2),
     );
     table.remove(slot);
+    table.count_ended_sessions();
     scan_and_sum_bytes_and_packets(&mut table, 3, 0);
     assert_eq!(take(&mut table), Some((0, 0, 700, 1)));
 }
