@@ -7,7 +7,9 @@ mod collector;
 mod connection;
 mod send_buffer;
 mod text;
+mod undelivered;
 
+use std::path::Path;
 use std::time::Duration;
 
 use forwarding::stats::flow_records::{EnabledFlowRecords, FlowRecord};
@@ -20,6 +22,7 @@ use crate::plan::network_interfaces;
 use crate::status::NodeView;
 use collector::Collector;
 use text::ExportingNode;
+use undelivered::{RecordCounts, UndeliveredFile};
 
 /// Session records are batched for this long while they keep arriving.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,8 +31,25 @@ const IDLE_CONNECTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of session records per batch that are exported by OTLP, which is slow to encode. The rest are
 /// skipped for OTLP only, so that the other formats keep up.
 const MAX_OTLP_BATCH: usize = 8_192;
+/// How long a stopping node waits for its collectors. It covers the last export by OTLP.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(1_200);
+/// The key of the OTLP export in [`RecordCounts`].
+const OTLP_KEY: &str = "otlp";
 
-pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Result<()> {
+pub(crate) fn start(
+    view: &NodeView,
+    directory: &Path,
+    subsystem: &mut Subsystem,
+) -> std::io::Result<()> {
+    let (undelivered_file, lost) = UndeliveredFile::open(directory);
+    for (collector, records) in &lost {
+        tracing::warn!(
+            collector,
+            records,
+            "session records were lost in the restart"
+        );
+    }
+    let otlp_lost = lost.get(OTLP_KEY).copied().unwrap_or(0);
     let mut export = SessionRecordExporter {
         view: view.clone(),
         origin: ExportingNode {
@@ -39,13 +59,14 @@ pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Resu
         },
         collectors: Vec::new(),
         has_otlp: false,
-        otlp_record_count: 0,
-        otlp_skipped: 0,
+        otlp_record_count: otlp_lost,
+        otlp_skipped: otlp_lost,
+        undelivered_file,
         spare_buffer: Vec::new(),
         is_batching: false,
         deadline: None,
     };
-    export.configure();
+    export.configure(&lost);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()?;
@@ -59,8 +80,9 @@ struct SessionRecordExporter {
     collectors: Vec<Collector>,
     has_otlp: bool,
     otlp_record_count: u64,
-    /// The number of session records that were not passed to the OTLP exporter.
+    /// The number of session records that were not passed to the OTLP exporter, or were lost in the restart.
     otlp_skipped: u64,
+    undelivered_file: UndeliveredFile,
     /// An empty buffer that is swapped with a session processor's queue of records.
     spare_buffer: Vec<FlowRecord>,
     /// Whether the last export found records, in which case new ones wait for the next export interval.
@@ -90,11 +112,13 @@ impl Actor for SessionRecordExporter {
         self.deadline
     }
 
-    async fn handle(&mut self, event: Event<ExporterMessage>, _: Instant) {
+    async fn handle(&mut self, event: Event<ExporterMessage>, now: Instant) {
         if matches!(event, Event::Message(ExporterMessage::ConfigChanged)) {
-            self.configure();
+            self.configure(&self.undelivered());
         }
         self.export();
+        let undelivered = self.undelivered();
+        self.undelivered_file.update(undelivered, now).await;
         let soon = self.view.clock.now() + EXPORT_INTERVAL;
         let backlogs = self.collectors.iter().filter_map(Collector::next_send_at);
         let tick = || self.view.clock.next_tick(IDLE_CONNECTION_CHECK_INTERVAL);
@@ -107,7 +131,25 @@ impl Actor for SessionRecordExporter {
 
     async fn stop(mut self) {
         self.collectors.iter_mut().for_each(Collector::stop_pacing);
+        let (clock, give_up_at) = (self.view.clock, self.view.clock.now() + FLUSH_TIMEOUT);
         self.export();
+        // The first pause lets the session processors finish, and a refused datagram be reported.
+        while self.is_enabled() && clock.now() < give_up_at {
+            tokio::time::sleep(EXPORT_INTERVAL).await;
+            self.export();
+            if !self.is_batching && self.undelivered().is_empty() {
+                break;
+            }
+        }
+        let undelivered = self.undelivered();
+        for (collector, records) in &undelivered {
+            tracing::warn!(
+                collector,
+                records,
+                "session records are lost, because the node stops"
+            );
+        }
+        self.undelivered_file.close(undelivered).await;
     }
 }
 
@@ -128,20 +170,35 @@ impl SessionRecordExporter {
         self.view.session_record_collectors.send_if_changed(status);
     }
 
+    fn undelivered(&self) -> RecordCounts {
+        let collectors = self
+            .collectors
+            .iter()
+            .map(|it| (it.key(), it.undelivered()));
+        let otlp = self
+            .otlp_status()
+            .map(|it| (OTLP_KEY.to_owned(), it.queued));
+        collectors
+            .chain(otlp)
+            .filter(|(_, count)| *count > 0)
+            .collect()
+    }
+
     const fn is_enabled(&self) -> bool {
         self.has_otlp || !self.collectors.is_empty()
     }
 
     /// Applies the configured collectors and record selection. An unchanged collector keeps its connection, queue and
-    /// counters.
-    fn configure(&mut self) {
+    /// counters. A new one starts with the records that its predecessor has `lost`.
+    fn configure(&mut self, lost: &RecordCounts) {
         let valid = self.view.running_config.get_and_mark_seen().valid.clone();
         let settings = &valid.authority().session_records;
         self.collectors
             .retain(|it| settings.collectors.contains(&it.settings));
         for wanted in &settings.collectors {
             if self.collectors.iter().all(|it| it.settings != *wanted) {
-                self.collectors.push(Collector::new(wanted.clone()));
+                let collector = self.collectors.push_mut(Collector::new(wanted.clone()));
+                collector.add_lost(lost.get(&collector.key()).copied().unwrap_or(0));
             }
         }
         self.has_otlp = settings.export_as_otlp_logs;

@@ -130,7 +130,7 @@ fn start_monitoring_and_web_api(
     subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
     let snmp = crate::snmp::SnmpAgent::new(api.view.clone(), bootstrap);
     subsystem.spawn_actor("snmp", api.view.clock, snmp);
-    crate::session_records::start(&api.view, subsystem)
+    crate::session_records::start(&api.view, &directory, subsystem)
         .context("cannot start the export of session records")?;
     let (web, clock) = (&api.view.web, api.view.clock);
     let started = web.start(

@@ -13,6 +13,7 @@ use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, receive_datagram,
 };
 use integration::{Pair, packages, wait};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -27,6 +28,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(session_records_map_nat_ports_to_clients_across_a_failover),
     case!(nfdump_shows_bytes_packets_times_and_icmp_types),
     case!(a_dead_collector_raises_an_alarm_until_it_returns_and_keeps_the_verdict),
+    case!(records_that_are_queued_at_a_restart_count_as_lost),
     case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).mark_as_slow(),
 ];
 
@@ -305,6 +307,41 @@ fn a_dead_collector_raises_an_alarm_until_it_returns_and_keeps_the_verdict(
         let mut alarms = array_field(&reply, "alarms").iter();
         Ok(alarms.all(|it| string_field(it, "kind") != ALARM))
     })
+}
+
+fn records_that_are_queued_at_a_restart_count_as_lost(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, _) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
+    let collector =
+        "syslog-collector lines ip-address 198.18.0.3\nsyslog-collector lines protocol tcp";
+    enable_collectors(&pair, Side::A, collector)?;
+    let count = |pair: &Pair, side, name| -> Result<u64> {
+        let collectors = pair.show_nonempty_array(side, "sessions records", "collectors")?;
+        Ok(collectors.iter().map(|it| u64_field(it, name)).sum())
+    };
+    for is_crash in [false, true] {
+        let active = pair.wait_until_ready()?;
+        let member = Member::Node(active);
+        let _open = connect_client_to_server(&pair.network, SERVER.into())?;
+        let queued = wait::until("a queued record", || {
+            Ok(Some(count(&pair, active, "queued")?).filter(|it| *it > 0))
+        })?;
+        if is_crash {
+            let file = pair
+                .member_dir(member)
+                .join("data/undelivered-records.json");
+            wait::until_true("the stored count", || {
+                Ok(std::fs::read_to_string(&file)?.contains("lines"))
+            })?;
+            pair.kill(member)?;
+        } else {
+            pair.terminate(member)?;
+        }
+        pair.start(member)?;
+        wait::until_true("the lost records", || {
+            Ok(count(&pair, active, "lost")? >= queued)
+        })?;
+    }
+    Ok(())
 }
 
 /// The number of sessions whose start and end records overfill a syslog queue.

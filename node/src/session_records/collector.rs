@@ -125,9 +125,33 @@ impl Collector {
         }
     }
 
+    /// Counts `records` that an earlier process or earlier settings left undelivered.
+    pub(super) const fn add_lost(&mut self, records: u64) {
+        self.lost += records;
+    }
+
+    /// The number of records that would be lost if the export ended now.
+    pub(super) fn undelivered(&self) -> u64 {
+        let connection = self.connection.as_ref();
+        self.queued + connection.map_or(0, |it| it.unconfirmed_record_count(self.error.is_some()))
+    }
+
+    /// Identifies the collector across restarts and changes of its other settings.
+    pub(super) fn key(&self) -> String {
+        format!("{} {}", self.format_name(), self.settings.name)
+    }
+
+    const fn format_name(&self) -> &'static str {
+        match self.settings.format {
+            RecordFormat::Ipfix(_) => "ipfix",
+            RecordFormat::Syslog(_) => "syslog",
+        }
+    }
+
     /// Sends at the full rate from now on, because the node is about to stop.
     pub(super) const fn stop_pacing(&mut self) {
         self.is_paced = false;
+        self.retry_at = Instant::START;
     }
 
     /// Puts the messages of a failed connection back at the front of the queue.
@@ -244,14 +268,10 @@ impl Collector {
     }
 
     pub(super) fn status(&self) -> proto::ops::RecordCollector {
-        let format = match self.settings.format {
-            RecordFormat::Ipfix(_) => "ipfix",
-            RecordFormat::Syslog(_) => "syslog",
-        };
         let transport = if self.uses_tcp() { "tcp" } else { "udp" };
         proto::ops::RecordCollector {
             name: self.settings.name.to_string(),
-            format: format.to_owned(),
+            format: self.format_name().to_owned(),
             target: format!("{transport} {}", self.settings.address),
             sent: self.sent,
             queued: self.queued,

@@ -158,6 +158,20 @@ impl CollectorConnection {
         self.waiting_since.is_some()
     }
 
+    /// The number of written records for which there is no sign of arrival. A datagram is in doubt only if the
+    /// collector `is_failing`.
+    pub(super) fn unconfirmed_record_count(&self, is_failing: bool) -> u64 {
+        let newest_first = self.kept.iter().rev();
+        let unconfirmed = newest_first.take_while(|it| {
+            if self.is_stream {
+                it.end > self.acknowledged_bytes
+            } else {
+                is_failing
+            }
+        });
+        unconfirmed.map(|it| it.message.record_count).sum()
+    }
+
     /// Whether the collector keeps its TCP connection, but has accepted no data for some time.
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
         self.is_stream && self.progress_at + TCP_ACK_TIMEOUT <= now
