@@ -24,7 +24,7 @@ ONLY = {
     **{it: READ for it in [("POST", "/trace"), ("GET", "/firewall"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
-    **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket"]},
+    **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket", "/logout"]},
 }
 # What lets an order pass the gate and do nothing.
 HARMLESS = {"/ha/switchover": {"dry_run": True}, "/ha/drill": {"group": "none"}, "/ha/maintenance": {"end": True}, "/config": {"base": 1}}

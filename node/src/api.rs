@@ -46,6 +46,7 @@ pub(crate) struct Api {
     /// operator out of the shell. Each runs one check at a time, because a check is memory-intensive and a failure must
     /// be counted before the next.
     pub(crate) local_and_remote_authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
+    pub(crate) logouts: crate::peer::logouts::SharedLogouts,
     pub(crate) shared_hmac_key: wire::SharedHmacKey,
     pub(crate) packet_capture: CurrentCapture,
     pub(crate) reachability: reachability::ReachabilityCache,

@@ -172,7 +172,7 @@ impl Actor for HealthMonitor {
         if state.needs_immediate_report(&facts) || is_report_due || self.is_active_for_drill() {
             let counts = accepted_packet_counts(&self.data_plane, self.clock);
             let report = pair::status_report(facts, &self.session_table_drift.get(), counts);
-            status_message::send(&self.cluster.state, report);
+            status_message::send(&self.cluster.state, report, self.clock);
         }
         self.send_link_health_to_data_plane();
         self.log_readiness_change(&snapshot);

@@ -6,10 +6,12 @@ pub(crate) mod traffic;
 pub(crate) mod writer;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::{Entry, EntryPayload, FaultCondition, Journal, JournalView, VersionVector};
+use archive::JournalFile;
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
@@ -44,6 +46,10 @@ pub(crate) enum JournalInput {
     /// An entry from this node, with an optional channel that is notified once the entry is published.
     Local(EntryPayload, Option<oneshot::Sender<()>>),
     FromPeer(Vec<Entry>),
+    /// A channel that is notified once all earlier inputs are published.
+    Barrier(oneshot::Sender<()>),
+    /// A request to fetch the peer's new entries, with a channel that is notified once they are published.
+    FetchFromPeer(oneshot::Sender<()>),
 }
 
 /// A class of journal events with its own rate limit, so that failed logins, for example, cannot hide successful ones.
@@ -57,6 +63,9 @@ pub(crate) enum RateLimitClass {
     RoleChange,
 }
 
+/// The journal's file; `None` until it has been read.
+pub(crate) type SharedJournalFile = Arc<tokio::sync::Mutex<Option<JournalFile>>>;
+
 /// Read and write access to the journal and the metric store. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct MonitoringStores {
@@ -67,6 +76,7 @@ pub(crate) struct MonitoringStores {
     /// The journal version vector in the peer's last request.
     pub(crate) peer_version_vector: watch::Sender<VersionVector>,
     archive_jobs: MailboxSender<ArchiveJob>,
+    journal_file: SharedJournalFile,
     /// The rate limiter of each class, and the number of events skipped since the last recorded one.
     rate_limits: Arc<Mutex<BTreeMap<RateLimitClass, (TokenBucket, u64)>>>,
 }
@@ -102,6 +112,7 @@ pub(crate) struct MonitoringStoreChannels {
     pub(crate) traffic: watch::Sender<TrafficSummary>,
     pub(crate) journal_inputs: Mailbox<JournalInput>,
     pub(crate) archive_jobs: Mailbox<ArchiveJob>,
+    pub(crate) journal_file: SharedJournalFile,
 }
 
 impl MonitoringStores {
@@ -124,6 +135,7 @@ impl MonitoringStores {
             traffic: watch::Sender::default(),
             journal_inputs: queued_inputs,
             archive_jobs: queued_jobs,
+            journal_file: Arc::default(),
         };
         let records = Self {
             snapshot: ends.snapshot.subscribe(),
@@ -132,6 +144,7 @@ impl MonitoringStores {
             journal_inputs,
             peer_version_vector: watch::Sender::default(),
             archive_jobs,
+            journal_file: Arc::clone(&ends.journal_file),
             rate_limits: Arc::default(),
         };
         (records, ends)
@@ -166,9 +179,35 @@ impl MonitoringStores {
 
     /// Writes `fact` to the journal, and waits until it appears in the published snapshot.
     pub(crate) async fn write_journal_entry(&self, fact: EntryPayload) -> Result<(), ApiError> {
+        self.send_journal_input(|done| JournalInput::Local(fact, Some(done)))
+            .await
+    }
+
+    /// Waits until the entries that were queued so far appear in the published snapshot.
+    pub(crate) async fn wait_for_queued_journal_entries(&self) -> Result<(), ApiError> {
+        self.send_journal_input(JournalInput::Barrier).await
+    }
+
+    /// Fetches the peer's new entries, and waits until they appear in the published snapshot.
+    pub(crate) async fn fetch_journal_from_peer(&self) -> Result<(), ApiError> {
+        self.send_journal_input(JournalInput::FetchFromPeer).await
+    }
+
+    /// Syncs the published journal to its file. Concurrent callers share a write, and none waits for a metric query.
+    pub(crate) async fn persist_journal(&self) -> io::Result<()> {
+        let mut file = Arc::clone(&self.journal_file).lock_owned().await;
+        // Read under the lock, so that an older journal never replaces a newer one.
+        let journal = Arc::clone(&self.snapshot.get().journal);
+        let persist = move || file.as_mut().map_or(Ok(()), |it| it.persist(&journal));
+        tokio::task::spawn_blocking(persist).await?
+    }
+
+    async fn send_journal_input(
+        &self,
+        input: impl FnOnce(oneshot::Sender<()>) -> JournalInput,
+    ) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
-        let input = JournalInput::Local(fact, Some(done));
-        let _or_dropped = self.journal_inputs.send(input).await;
+        let _or_dropped = self.journal_inputs.send(input(done)).await;
         let subsystem = "journal";
         written
             .await

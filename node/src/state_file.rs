@@ -1,5 +1,5 @@
-//! Keeps a value in a JSON file. It holds the networks that a node has learned and must keep off the WAN, so that a
-//! restarted node knows them before its peers and tunnels return.
+//! Keeps a value in a JSON file. It holds what a restarted node must know before it hears from others, such as the
+//! networks to keep off the WAN and the ended logins.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,6 +18,8 @@ const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct StateFile<T> {
     path: PathBuf,
     value: watch::Receiver<T>,
+    /// The value that was last read from the file or synced to it.
+    stored: watch::Sender<T>,
     /// When a failed write is retried; `None` if the last write succeeded.
     retry_at: Option<Instant>,
 }
@@ -32,8 +34,13 @@ impl<T: Default + DeserializeOwned> StateFile<T> {
         Self {
             path,
             value: value.subscribe(),
+            stored: value.get().into(),
             retry_at: None,
         }
+    }
+
+    pub(crate) fn watch_stored_value(&self) -> watch::Receiver<T> {
+        self.stored.subscribe()
     }
 }
 
@@ -53,8 +60,9 @@ impl<T: Serialize + Send + Sync + 'static> Actor for StateFile<T> {
             return;
         }
         let (path, value) = (self.path.clone(), self.value.get_and_mark_seen());
-        let task = tokio::task::spawn_blocking(move || write_value(&path, &*value));
+        let task = tokio::task::spawn_blocking(move || write_value(&path, &*value).map(|()| value));
         let written = task.await.unwrap_or_else(|error| Err(error.into()));
+        let written = written.map(|value| self.stored.send_arc(value));
         // Log only the first failure: the write is retried indefinitely.
         if let (Err(error), None) = (&written, self.retry_at) {
             tracing::warn!("cannot store {}: {error:#}", self.path.display());

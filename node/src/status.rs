@@ -142,6 +142,11 @@ impl NodeView {
         self.clock.unix_nanos(at) / 1_000_000
     }
 
+    pub(crate) fn peer_clock_ahead_us(&self) -> Option<i64> {
+        let group = self.roles.first_group_status()?;
+        crate::peer::clock_offset::peer_clock_ahead_us(&group, &self.cluster.state, self.clock)
+    }
+
     /// Whether the cluster member `name` has replied recently.
     pub(crate) fn is_member_reachable(&self, name: &str) -> bool {
         is_reachable(&self.cluster, name)

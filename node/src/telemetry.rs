@@ -62,6 +62,7 @@ pub(crate) fn start_exporter(ctx: &TelemetryContext, subsystem: &mut Subsystem) 
         ctx: ctx.clone(),
         send_loop: Box::pin(async move { exporter.run(clock).await }),
         revision: None,
+        clock_steps_us: 0,
         logs: logs::EventLogExporter::default(),
         alarms: collect::AlarmCounter::new(ctx),
         failovers: failover::FailoverSpanExporter::default(),
@@ -85,11 +86,11 @@ impl JournalReader {
         if Arc::ptr_eq(&std::mem::replace(&mut self.1, Arc::clone(&view)), &view) {
             return;
         }
-        let started = ctx.view.clock.unix_nanos(Instant::START);
+        let started = ctx.view.clock.unix_nanos_at_start();
         let news = events_after(&view, &mut self.0).into_iter();
         news.map(|(event, _)| event)
             .filter(|event| {
-                event.node == ctx.view.identity.node && event.process_start_unix_ns >= started
+                event.node == ctx.view.identity.node && event.process_start_unix_ns == started
             })
             .for_each(take);
     }
@@ -105,6 +106,8 @@ struct ExportActor {
     /// The future that sends the exporter's queued data to the OTLP collectors.
     send_loop: BoxFuture<'static, ()>,
     revision: Option<Revision>,
+    /// The clock steps that the exported start time of the process includes.
+    clock_steps_us: i64,
     logs: logs::EventLogExporter,
     alarms: collect::AlarmCounter,
     failovers: failover::FailoverSpanExporter,
@@ -141,6 +144,9 @@ impl Actor for ExportActor {
             }
             Event::Deadline => {
                 self.poll_at = None;
+                if self.clock_steps_us != self.ctx.view.clock.steps_since_start_us() {
+                    self.configure();
+                }
                 self.export_new_spans_and_logs(false);
                 self.export_metrics();
             }
@@ -168,6 +174,7 @@ impl ExportActor {
     /// Applies the running configuration to the exporter, and emits a span if its revision has changed.
     fn configure(&mut self) {
         let view = &self.ctx.view;
+        self.clock_steps_us = view.clock.steps_since_start_us();
         let record = Arc::clone(&view.running_config.get().commit_record);
         view.exporter.configure(
             settings::otlp_collectors_by_signal(view),

@@ -51,7 +51,7 @@ pub struct WebServerHandle {
 }
 
 impl WebServerHandle {
-    /// Creates the handle of a server that signs its certificates with the cluster CA's key, if there is one.
+    /// Creates the handle of a server that derives the web CA's key from the cluster CA's, if there is one.
     pub fn new(authority_key_file: Option<PathBuf>) -> Self {
         let certificates = CertificateChannels {
             authority_key_file,

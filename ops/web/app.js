@@ -1,6 +1,6 @@
 // The frame: login, the header that says how the pair is in every view, the keys, and which view is shown.
 
-import { connect, live, post, routerName, rows, verdict } from "./api.js";
+import { call, connect, live, post, routerName, rows, verdict } from "./api.js";
 import { discard } from "./config/candidate.js";
 import { pendingBar } from "./config/review.js";
 import { badge, button, card, doing, facts, field, fill, h, tell } from "./dom.js";
@@ -9,6 +9,7 @@ import { drawNavigation, findScreen, SCREENS } from "./navigation.js";
 const OLD_MS = 15_000;
 const main = document.querySelector("main");
 let shown = new AbortController();
+let isLoggingOut = false;
 
 /** What a view is given. All that it has asked for ends when another one is shown. */
 function scope(signal, argument) {
@@ -72,7 +73,8 @@ async function route() {
 
 function header() {
   const { state, node, replayed, reason } = live.link;
-  if (state === "ended") return logOut(reason);
+  if (isLoggingOut) return;
+  if (state === "ended") return leave(reason);
   const [judged, age] = [verdict(), Date.now() - live.heardAt];
   const isOld = state === "recovering" || age > OLD_MS;
   const active = rows("alarms").filter((it) => !it.shelved);
@@ -89,7 +91,7 @@ function header() {
     judged && h("span.live", badge(isOld ? "unknown" : judged.verdict)),
     h(counts.length ? "a.bad" : "a.faint", { href: "#alarms" }, counts.length ? `Alarms: ${counts.join(", ")}` : "No alarms"),
     h("span", { id: "link", role: "status" }, badge(state), " ", h("span.faint", [about].flat().filter(Boolean).join("; "))),
-    h("button.small", { onclick: () => logOut() }, "Log out"),
+    h("button.small", { onclick: logOut }, "Log out"),
   );
   const isGrave = ["split-brain", "no-quorum"].includes(judged?.verdict);
   const affectsHosts = (it) => ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name);
@@ -133,7 +135,19 @@ function enter(key) {
   live.addEventListener("change", begin);
 }
 
-function logOut(reason = "") {
+/** Ends the login on the router. An API key is only forgotten. */
+async function logOut() {
+  const isLogin = sessionStorage.getItem("key").startsWith("login.");
+  const failure = (error) => (error.status === 401 ? "" : `the router did not confirm the logout, so the login may stay valid until it expires. ${error.message}`);
+  isLoggingOut = true;
+  sessionStorage.removeItem("key");
+  shown.abort();
+  fill(document.querySelector("#summary"));
+  fill(main, h("p.faint", "Logging out…"));
+  leave(isLogin ? await call("POST", "/logout", {}).then(() => "", failure) : "");
+}
+
+function leave(reason = "") {
   discard();
   sessionStorage.removeItem("key");
   sessionStorage.setItem("reason", reason);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, MailboxSender, Subsystem};
-use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason};
+use types::{Epoch, EpochGate, Giid, NodeId, PerGroup, SwitchoverReason};
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
 use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
@@ -320,7 +320,7 @@ pub fn start(
         .collect();
     // The start time makes each incarnation's ID greater without a stored counter. Adding a heartbeat's timestamp to it
     // gives the peer this node's wall clock.
-    let boot = clock.unix_nanos(Instant::START).max(1);
+    let boot = clock.unix_nanos_at_start().max(1);
     let group =
         Group::new(plan.to_machine_plan(&plan.settings, boot)?).map_err(StartError::Group)?;
     let requests = Arc::new(DriverRequests::new(&plan, bound).map_err(StartError::Thread)?);

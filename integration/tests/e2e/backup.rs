@@ -21,6 +21,8 @@ use crate::support::{API_USER_SETTINGS, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
 
+const CERTIFICATE_FILE: &str = "identity/member.pem";
+
 fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
@@ -53,10 +55,16 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     let before = kept(&source);
     check_shown_config_hides_secrets(&pair)?;
 
+    let old_certificate = fs::read(source.join(CERTIFICATE_FILE))?;
     erase_and_restore(&mut pair, &file)?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    pair.start(Member::Node(Side::A))?;
+    pair.start(Member::Witness)?;
+    check_certificate_of_b_is_refused(&mut pair, &old_certificate)?;
+    let restored_certificate = fs::read(source.join(CERTIFICATE_FILE))?;
+    pair.start(Member::Node(Side::B))?;
+    wait::until_true("node b to pin a certificate", || {
+        Ok(fs::read(source.join(CERTIFICATE_FILE))? != restored_certificate)
+    })?;
     let active = pair.wait_until_ready()?;
     ensure!(pair.member_names(active)? == ["a", "b", "witness"]);
     for side in Side::BOTH {
@@ -68,6 +76,21 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     pair.power_off(active)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
+}
+
+/// Runs node b with `certificate`, and leaves it stopped with its own.
+fn check_certificate_of_b_is_refused(pair: &mut Pair, certificate: &[u8]) -> Result<()> {
+    let b = Member::Node(Side::B);
+    let file = pair.member_dir(b).join(CERTIFICATE_FILE);
+    let own = fs::read(&file)?;
+    fs::write(&file, certificate)?;
+    pair.start(b)?;
+    wait::until_true("the refusal", || {
+        Ok(pair.log_tail(b, 200).contains("restored from the backup"))
+    })?;
+    ensure!(pair.running_config(Side::B).is_err(), "node b has joined");
+    pair.kill(b)?;
+    Ok(fs::write(&file, own)?)
 }
 
 fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {

@@ -1,7 +1,8 @@
-//! Clients, HTTPS certificates and SNMP, on a pair from `tandem setup`, `cluster init` and `cluster join`.
+//! Clients, logins, HTTPS certificates and SNMP, on a pair from `tandem setup`, `cluster init` and `cluster join`.
 
 mod certificates;
 mod clients;
+mod logins;
 mod snmp;
 
 use std::process::Command;
@@ -27,6 +28,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_host_with_many_small_flows_ranks_first_on_both_nodes),
     case!(one_trusted_file_and_one_login_survive_commits_a_failover_and_a_lone_start),
     case!(a_pinned_or_supplied_certificate_is_served_and_its_expiry_raises_an_alarm).mark_as_slow(),
+    case!(logins::a_logout_holds_on_both_nodes_without_a_quorum_and_after_restarts),
+    case!(logins::an_answered_call_stays_in_the_audit_trail_of_each_node),
     case!(snmp_serves_each_node_read_only_to_allowed_pollers),
     case!(a_missing_killed_or_hung_snmpd_is_reported_and_restarted).mark_as_slow(),
 ];

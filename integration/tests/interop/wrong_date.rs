@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::release::SECOND_RELEASE;
+use integration::reply::{array_field, u64_field};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::wall_clock::now_unix_s;
 use integration::{Pair, wait};
@@ -30,6 +31,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(wall_clock_steps_do_not_move_the_commit_confirmation_deadline),
     case!(a_clock_step_does_not_end_maintenance),
     case!(metric_history_survives_a_boot_with_the_clock_years_ahead),
+    case!(role_history_and_metrics_follow_the_correction_of_the_date_at_boot),
 ];
 
 const SECONDS_PER_YEAR: i64 = 365 * 86_400;
@@ -148,15 +150,51 @@ fn metric_history_survives_a_boot_with_the_clock_years_ahead(sandbox: &Sandbox) 
     wait_for_metric_samples(&pair, kept.len() + 1).map(drop)
 }
 
+fn role_history_and_metrics_follow_the_correction_of_the_date_at_boot(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = start_with_clock_offsets(sandbox, TANDEM_BINARY, [1_500, -1_500])?;
+    wait_for_metric_samples(&pair, 1)?;
+    pair.step_clocks(&Side::BOTH, 0)?;
+    // Two samples are 5 s apart. The status messages, which tell the peer of a step, are sent every second.
+    let before = metric_samples(&pair)?.len();
+    wait_for_metric_samples(&pair, before + 2)?;
+    pair.wait_for_ha_verdict(active, "protected")?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_exit(0, &[])?;
+    let (at_unix_ms, ahead_us) = wait::until("the record of the switchover", || {
+        let history = pair.show(active, "ha history")?;
+        let newest = array_field(&history, "changes")
+            .iter()
+            .find(|it| it.get("change").is_some_and(|it| it == "took"));
+        Ok(newest
+            .filter(|it| it.get("name").is_some_and(|it| it == active.other().name()))
+            .and_then(|it| {
+                Some((
+                    u64_field(it, "at_unix_ms"),
+                    it.pointer("/takeover/clock_ahead_us")?.as_i64()?,
+                ))
+            }))
+    })?;
+    let off_s = (at_unix_ms / 1_000).cast_signed() - now_unix_s();
+    ensure!(off_s.abs() < 120, "the takeover is off by {off_s} s");
+    ensure!(
+        ahead_us.abs() < 5_000_000,
+        "the peer is {ahead_us} us ahead"
+    );
+    Ok(())
+}
+
 /// Waits until node a has `count` metric samples from the last ten minutes of its clock, and returns them.
 fn wait_for_metric_samples(pair: &Pair, count: usize) -> Result<Vec<Value>> {
     wait::until("metric samples", || {
-        let series = pair.show_nonempty_array(
-            Side::A,
-            "stats ha node active --since 10m --points 2000 --node a",
-            "series",
-        )?;
-        let points = series.first().and_then(|it| it.get("points")?.as_array());
-        Ok(points.filter(|it| it.len() >= count).cloned())
+        Ok(Some(metric_samples(pair)?).filter(|it| it.len() >= count))
     })
+}
+
+fn metric_samples(pair: &Pair) -> Result<Vec<Value>> {
+    let query = "stats ha node active --since 10m --points 2000 --node a";
+    let reply = pair.show(Side::A, query)?;
+    let series = array_field(&reply, "series").first();
+    Ok(series.map_or_else(Vec::new, |it| array_field(it, "points").to_vec()))
 }

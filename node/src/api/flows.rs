@@ -38,6 +38,7 @@ impl Handler<TraceRequest> for Api {
         // Rate limited, so that a script of traces cannot displace the record of a change.
         let what = format!("Trace {}", flow.key);
         self.audit_rate_limited(&call.caller.to_string(), &what, None);
+        self.flush_audit_log().await;
         if !has_candidate {
             return trace_flow(&self.view, flow, None).await;
         }

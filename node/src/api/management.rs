@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access::{AuthError, Authenticator, LoginSource};
 use alarms::{EventNote, Topic};
+use futures::future::BoxFuture;
 use ops::{
     ApiError, CallContext, Handler, Handlers, Node, RelayedCall, RelayedReply, ReplyFuture,
     ReplyMetadata,
@@ -12,6 +13,7 @@ use ops::{
 use proto::ops::{EventsReply, Report, ShowEventsRequest, Stat};
 use raft::test_support::RpcFailure;
 use tokio::sync::Mutex;
+use types::ClusterVersion;
 use types::access::{Caller, Capability, Credentials};
 use types::alarm::Severity;
 use types::stat::MetricFamily;
@@ -26,6 +28,10 @@ use crate::status::stats::answer_stats;
 
 /// Timeout of a call relayed to the peer: longer than its slowest request, and shorter than the client's timeout.
 const RELAY_TO_PEER_TIMEOUT: Duration = Duration::from_millis(29_500);
+/// How long a reply waits for its audit entry to reach the disk. The call has already taken effect.
+const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a reply waits for the peer to fetch its audit entry.
+const AUDIT_REPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node for Api {
     fn handlers(node: &Arc<Self>) -> Handlers {
@@ -64,9 +70,11 @@ impl Node for Api {
                     (what, checked.await)
                 }
             };
-            admitted.inspect_err(|why| {
+            if let Err(why) = &admitted {
                 self.audit_rate_limited(&format!("uid {uid}"), &what, Some(&why.to_string()));
-            })
+                self.flush_audit_log().await;
+            }
+            admitted
         })
     }
 
@@ -82,6 +90,25 @@ impl Node for Api {
             severity: failure.map_or(Severity::Info, |_| Severity::Minor),
             ..EventNote::new(Topic::Audit, &message)
         });
+    }
+
+    fn flush_audit_log(&self) -> BoxFuture<'_, ()> {
+        let stores = &self.monitoring_stores;
+        let flushed = async move {
+            if stores.wait_for_queued_journal_entries().await.is_ok() {
+                // The journal writer reports a failure and retries.
+                let _disk_and_peer =
+                    tokio::join!(stores.persist_journal(), copy_journal_to_peer(self));
+            }
+        };
+        Box::pin(async move {
+            if tokio::time::timeout(AUDIT_FLUSH_TIMEOUT, flushed)
+                .await
+                .is_err()
+            {
+                tracing::warn!("a call was answered before its audit entry had reached the disk");
+            }
+        })
     }
 
     fn relay_call_to_peer(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
@@ -126,6 +153,19 @@ impl Handler<ShowEventsRequest> for Api {
     ) -> Result<EventsReply, ApiError> {
         let with_audit = call.caller.has_capability(Capability::ConfigRead);
         answer_events(&self.view, &request, with_audit)
+    }
+}
+
+/// Makes a running peer fetch the new journal entries, so that they outlast this node's disk.
+async fn copy_journal_to_peer(ctx: &Api) {
+    let (roles, control) = (&ctx.view.roles, &ctx.view.cluster.control);
+    if control.state().cluster_version() >= ClusterVersion::V18
+        && (roles.first().is_none() || roles.is_peer_reachable())
+    {
+        let fetched = ctx
+            .peer
+            .call::<()>(Request::FetchJournal, AUDIT_REPLICATION_TIMEOUT);
+        let _or_fetched_later = fetched.await;
     }
 }
 

@@ -139,6 +139,11 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
         }
         Request::Tunnels(bytes) => encode_peer_message(ctx.view.tunnels.answer_peer(&bytes)?),
         Request::WebCertificates(it) => encode_peer_message(ctx.view.web.swap_certificates(it)),
+        Request::Logouts(theirs) => encode_peer_message(ctx.logouts.answer_peer(&theirs)),
+        Request::FetchJournal => {
+            let fetched = ctx.monitoring_stores.fetch_journal_from_peer().await;
+            fetched.ok().and_then(encode_peer_message)
+        }
         Request::Reserved => None,
         Request::Metrics(wanted) => {
             let node = ctx.view.identity.node.clone();

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::BearerAuth;
+use access::{BearerAuth, LOGIN_TTL_S, Logouts};
 use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
@@ -28,7 +28,6 @@ use crate::telemetry::collect::all_measures;
 use crate::telemetry::spans::{record_rest_call_duration, trace_websocket_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
-const LOGIN_TTL: Duration = Duration::from_hours(8);
 /// Minimum duration of a failed login, so that timing does not reveal why it failed.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 /// Upper bound on the time between two members' replies to the same round of Raft heartbeats.
@@ -39,12 +38,14 @@ const WEBSOCKET_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebBackend for Api {
     fn settings(&self) -> Option<WebSettings> {
-        self.view.api_settings()
+        let has_caught_up = *self.logouts.has_caught_up.get();
+        self.view.api_settings().filter(|_| has_caught_up)
     }
 
     fn settings_changes(&self) -> BoxStream<'static, ()> {
         let inputs = WatchedInputs::default()
             .with(self.view.running_config.clone())
+            .with(self.logouts.has_caught_up.clone())
             .with(self.view.local_services.clone())
             .with(self.view.cluster.control.watch_members());
         let next = async |mut inputs: WatchedInputs| {
@@ -81,17 +82,31 @@ impl WebBackend for Api {
                 write_rate_limited_audit_entry(self, class, &by, LOGIN_AUDIT_PREFIX, Some(&why));
                 // Neither the error message nor the timing reveals whether the user exists.
                 let reply_at = started_at + FAILED_LOGIN_DELAY;
-                self.view.clock.wait_until(Some(reply_at)).await;
+                let delay = self.view.clock.wait_until(Some(reply_at));
+                tokio::join!(self.flush_audit_log(), delay);
                 return Err(refused(
                     "wrong name or password, or too many failed attempts",
                 ));
             }
-            let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL.as_secs();
+            let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL_S;
             self.audit_rate_limited(&format!("{user} from {from}"), LOGIN_AUDIT_PREFIX, None);
+            self.flush_audit_log().await;
             let token = identity::random_bytes().and_then(|nonce| {
                 bearer_auth_settings(self, &valid).issue_login_token(&user, until, &nonce)
             });
             token.ok_or_else(|| refused("cannot generate a token: try again"))
+        })
+    }
+
+    fn logout(&self, client: AuthenticatedClient, from: IpAddr) -> ReplyFuture<'_, ()> {
+        Box::pin(async move {
+            let logout = Logouts::of_credential_id(&client.id).ok_or_else(|| {
+                refused("an API key cannot log out: delete it from the configuration to revoke it")
+            })?;
+            let by = format!("{} from {from}", client.caller.name);
+            self.audit_rate_limited(&by, "Logout", None);
+            let (ended, ()) = tokio::join!(self.logouts.add(&logout), self.flush_audit_log());
+            ended
         })
     }
 
@@ -200,5 +215,6 @@ fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
     BearerAuth {
         access: &valid.authority().user_access,
         signing_secret: ctx.shared_hmac_key.derive_secret("logins"),
+        logouts: ctx.logouts.get(),
     }
 }

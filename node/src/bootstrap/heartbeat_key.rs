@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use cli::read_regular_file;
 use config::bootstrap::{Bootstrap, MemberAuthentication};
+use identity::Certificate;
 use raft::{Cluster, MembershipAdminHandle};
 use runtime::Actor;
 use runtime::actor::Event;
@@ -18,12 +19,24 @@ const MAX_KEY_FILE_BYTES: usize = 4 << 10;
 
 /// Loads the heartbeat key from the file named in node.toml, if there is one.
 pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
-    key_path(bootstrap).map(read_key_file).transpose()
+    let read = |path| read_key_file(path, restore_count(bootstrap));
+    key_path(bootstrap).map(read).transpose()
+}
+
+/// The restore count of this member's certificate. The start of Raft reports a file that cannot be read.
+fn restore_count(bootstrap: &Bootstrap) -> u32 {
+    let MemberAuthentication::Tls { certificate, .. } = &bootstrap.member_authentication else {
+        return 0;
+    };
+    let pem = runtime::files::read_bytes(certificate).unwrap_or_default();
+    let chain = Certificate::all_from_pem(&pem).unwrap_or_default();
+    chain.first().map_or(0, Certificate::restore_count)
 }
 
 /// Reloads the heartbeat key whenever this node generates a new one for a joining node.
 pub(crate) struct KeyReloader {
     path: PathBuf,
+    restore_count: u32,
     membership: MembershipAdminHandle,
     key: SharedHmacKey,
     retry_at: Option<Instant>,
@@ -38,6 +51,7 @@ impl KeyReloader {
     ) -> Option<Self> {
         Some(Self {
             path: key_path(bootstrap)?.to_owned(),
+            restore_count: restore_count(bootstrap),
             membership: cluster.membership.clone()?,
             key,
             retry_at: None,
@@ -62,7 +76,7 @@ impl Actor for KeyReloader {
             return;
         }
         self.retry_at = None;
-        match read_key_file(&self.path) {
+        match read_key_file(&self.path, self.restore_count) {
             Ok(next) => {
                 self.key.rotate(next);
                 tracing::info!("heartbeat key replaced for a joining node");
@@ -88,16 +102,22 @@ fn key_path(bootstrap: &Bootstrap) -> Option<&Path> {
     }
 }
 
-fn read_key_file(path: &Path) -> anyhow::Result<[u8; 32]> {
+/// A restored cluster derives another key from the same file, so that it accepts neither the heartbeats nor the login
+/// tokens of the old machines.
+fn read_key_file(path: &Path, restore_count: u32) -> anyhow::Result<[u8; 32]> {
     let text = read_regular_file(path, MAX_KEY_FILE_BYTES)
         .with_context(|| format!("cannot read the heartbeat key {}", path.display()))?;
-    parse_hex_key(&text).with_context(|| {
+    let key = parse_hex_key(&text).with_context(|| {
         format!(
             "{} is not 64 hexadecimal digits; make one with 'openssl rand -hex 32' and copy it to \
              both nodes",
             path.display()
         )
-    })
+    })?;
+    if restore_count == 0 {
+        return Ok(key);
+    }
+    Ok(identity::fingerprint(&[key.as_slice(), &restore_count.to_be_bytes()].concat()).0)
 }
 
 /// Parses a key of 64 hexadecimal digits, ignoring surrounding whitespace.

@@ -1,6 +1,7 @@
 //! `tandem restore`: writes the files of one member from the backup of any node.
 //!
-//! The members start with empty stores, so the first node bootstraps the cluster with the saved configuration.
+//! The members start with empty stores, so the first node bootstraps the cluster with the saved configuration. Their
+//! certificates have a higher [`Certificate::restore_count`] than those of the old machines, which they therefore refuse.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -127,7 +128,11 @@ fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) 
     let mut chain = Certificate::all_from_pem(ca_pem.as_bytes())?.into_iter();
     let ca = chain.next().context("the backup has no CA certificate")?;
     let ca_key = required_file(content, CA_KEY_FILE)?;
-    let authority = CertificateAuthority::from_pem(subject.cluster.clone(), ca, ca_key)?;
+    let saved_pem = required_file(content, MEMBER_CERTIFICATE_FILE)?;
+    let saved_chain = Certificate::all_from_pem(saved_pem.as_bytes())?;
+    let earlier_restores = saved_chain.first().map_or(0, Certificate::restore_count);
+    let authority = CertificateAuthority::from_pem(subject.cluster.clone(), ca, ca_key)?
+        .with_restore_count(earlier_restores.saturating_add(1));
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
     let request = key.certificate_request(&subject)?;
     let holder = (&subject.member, member.kind);

@@ -51,7 +51,7 @@ pub(super) fn start(
         snapshot,
         author: Author {
             node: view.identity.node.clone(),
-            life: view.clock.unix_nanos(now),
+            life: view.clock.unix_nanos_at_start(),
         },
         evaluator: AlarmEvaluator::new(&view.identity.node, &JournalView::default(), now),
         journal: Journal::default(),
@@ -149,8 +149,10 @@ impl JournalActor {
         // Earlier actions on the peer must get lower sequence numbers, but failover events must not wait for a failed
         // peer. If there is a redundancy group, heartbeats detect the failure first.
         let roles = &self.ctx.view.roles;
-        if batch.iter().any(|it| matches!(it, JournalInput::Local(..)))
-            && (roles.first().is_none() || roles.is_peer_reachable())
+        let is_local = |it: &JournalInput| matches!(it, JournalInput::Local(..));
+        let is_fetch = |it: &JournalInput| matches!(it, JournalInput::FetchFromPeer(_));
+        if batch.iter().any(is_fetch)
+            || batch.iter().any(is_local) && (roles.first().is_none() || roles.is_peer_reachable())
         {
             self.fetch_from_peer(PEER_FETCH_TIMEOUT_BEFORE_WRITE).await;
         }
@@ -162,6 +164,9 @@ impl JournalActor {
                     waiting.extend(done);
                 }
                 JournalInput::FromPeer(entries) => self.is_changed |= self.journal.merge(entries),
+                JournalInput::Barrier(done) | JournalInput::FetchFromPeer(done) => {
+                    waiting.push(done);
+                }
             }
         }
         self.publish_snapshot();

@@ -38,7 +38,9 @@ pub(super) fn start(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
     let (view, (loaded, stored)) = (&ctx.view, oneshot::channel());
-    let archive = move |_| writer::run_archive_thread(&directory, loaded, ends.archive_jobs);
+    let archive = move |_| {
+        writer::run_archive_thread(&directory, (&ends.journal_file, loaded), ends.archive_jobs);
+    };
     let started = subsystem.spawn_thread("archive", archive);
     started.context("cannot start the archive thread")?;
     journal::start(ctx, stored, ends.journal_inputs, ends.snapshot, subsystem);
@@ -165,10 +167,11 @@ impl MetricRecorder {
             let tier_of =
                 |it: &Series| limits?.retention_tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
+            archive.follow_clock(sample.start, &tiers);
             let store = archive.open_metric_store(&site.node);
             let tier = |it: &Series| tier_of(it).unwrap_or(Tier::Short);
             let written = room.and_then(|()| store.record(&sample, names, &tiers, tier));
-            (written, archive.delete_expired_samples(end, &tiers))
+            (written, archive.delete_expired_samples(&site.node, &tiers))
         };
         let began = view.clock.now();
         let Ok((written, bytes)) = self.ctx.stores.with_archive(write).await else {
@@ -233,11 +236,12 @@ async fn fetch_peer_metrics(ctx: &MonitoringContext) -> Option<bool> {
             .replica_position(now, &kept)
     };
     let request = Request::Metrics(ctx.stores.with_archive(position).await.ok()?);
-    let batch: FrameBatch = ctx
+    let mut batch: FrameBatch = ctx
         .peer
         .call(request, PEER_METRIC_FETCH_TIMEOUT)
         .await
         .ok()?;
+    batch.defer_future_frames(now);
     let is_partial = batch.is_partial;
     let store = move |it: &mut Archive| it.open_metric_store(peer.as_str()).receive(&batch, &tiers);
     ctx.stores.with_archive(store).await.ok()?.ok()?;

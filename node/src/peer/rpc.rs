@@ -62,6 +62,10 @@ pub(crate) enum Request {
     TunnelNetworks(bytes::Bytes),
     /// The sender's generated HTTPS certificates. Reply: those of the peer.
     WebCertificates(ops::web::CertificateRecords),
+    /// The ended logins that the sender knows. Reply: those of the peer.
+    Logouts(access::Logouts),
+    /// Makes the peer fetch the sender's new journal entries. Reply: `()`, once it has merged them.
+    FetchJournal,
 }
 
 impl Request {

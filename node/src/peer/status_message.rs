@@ -3,6 +3,7 @@
 use ha::measured::HealthMeasurements;
 use ha::report::StatusReport;
 use raft_state::VersionedEncoding;
+use runtime::Clock;
 use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
 use types::{Instant, NodeId};
@@ -14,6 +15,8 @@ const TAG_NO_NEXT_HOP: u8 = 3;
 const TAG_VIRTUAL_MAC_BLOCKED: u8 = 4;
 const TAG_FAILED_PATHS: u8 = 5;
 const TAG_MEASUREMENTS: u8 = 6;
+/// The tag of the sum of the sender's clock steps, which is the last extension.
+const TAG_CLOCK_STEPS: u8 = 16;
 
 /// The status message extension that carries a node's service faults and link check results.
 #[derive(Debug, Deserialize, Serialize)]
@@ -26,7 +29,12 @@ impl VersionedEncoding for MeasurementsExtension {
 /// The status that a node sends to its peer. Add fields as extensions of [`VersionedEncoding`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
 #[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct StatusMessage(pub(crate) StatusReport);
+pub(crate) struct StatusMessage(
+    pub(crate) StatusReport,
+    /// The sender's [`Clock::steps_since_start_us`].
+    #[serde(skip)]
+    pub(crate) i64,
+);
 
 impl VersionedEncoding for StatusMessage {
     const VERSION: u8 = 11;
@@ -53,6 +61,9 @@ impl VersionedEncoding for StatusMessage {
         if let Some(Ok(bytes)) = measured.map(|it| it.encode()) {
             extensions::write_field(out, TAG_MEASUREMENTS, &bytes);
         }
+        if self.1 != 0 {
+            extensions::write_field(out, TAG_CLOCK_STEPS, &self.1.to_be_bytes());
+        }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
@@ -68,12 +79,16 @@ impl VersionedEncoding for StatusMessage {
             devices_blocking_virtual_mac: text(TAG_VIRTUAL_MAC_BLOCKED),
             routes_without_next_hop: text(TAG_NO_NEXT_HOP),
         };
+        let steps = fields
+            .get(TAG_CLOCK_STEPS)
+            .and_then(|it| it.try_into().ok());
+        self.1 = steps.map_or(0, i64::from_be_bytes);
         Ok(())
     }
 }
 
-pub(crate) fn send(cluster: &raft::StateGroupHandle, report: StatusReport) {
-    match StatusMessage(report).encode() {
+pub(crate) fn send(cluster: &raft::StateGroupHandle, report: StatusReport, clock: Clock) {
+    match StatusMessage(report, clock.steps_since_start_us()).encode() {
         Ok(bytes) => cluster.set_status_message_for_peer(bytes),
         Err(error) => tracing::error!(%error, "cannot encode the status message for the peer"),
     }
@@ -90,7 +105,7 @@ pub(crate) fn latest_report_if_new(
         return None;
     }
     match StatusMessage::decode(&bytes) {
-        Ok(StatusMessage(report)) => Some((report, at)),
+        Ok(StatusMessage(report, _)) => Some((report, at)),
         Err(error) => {
             tracing::debug!(%error, %node, "cannot decode the peer's status message");
             None

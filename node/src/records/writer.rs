@@ -1,7 +1,6 @@
-//! The thread that owns the journal and metric files and does their blocking I/O.
+//! The thread that owns the metric files and does their blocking I/O, and the actor that writes the journal.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +13,10 @@ use tokio::sync::oneshot;
 use types::Instant;
 use types::retention::{Retention, Tier};
 
-use super::MonitoringStores;
+use super::{MonitoringStores, SharedJournalFile};
 
-/// The minimum time between two writes of the journal file, so that many operator requests cannot starve the Raft log
-/// of disk I/O.
+/// The minimum time between two writes of the journal file for which no caller waits, so that many events cannot starve
+/// the Raft log of disk I/O.
 const MIN_WRITE_INTERVAL: Duration = Duration::from_millis(200);
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -28,7 +27,6 @@ pub(crate) struct Archive {
     metrics_dir: PathBuf,
     /// The metric stores, by node name. The store of a removed node stays until its data expires.
     stores: BTreeMap<String, HistoryStore>,
-    pub(crate) journal: JournalFile,
 }
 
 impl Archive {
@@ -43,20 +41,26 @@ impl Archive {
             .or_insert_with(|| HistoryStore::open(&self.metrics_dir.join(node)))
     }
 
-    /// Deletes expired metric samples from all stores, and returns their remaining size in bytes.
-    pub(crate) fn delete_expired_samples(&mut self, now: u64, tiers: &[Retention]) -> u64 {
+    /// Prepares all stores for samples that begin at `unix_s`, in case the clock was stepped.
+    pub(crate) fn follow_clock(&mut self, unix_s: u64, tiers: &[Retention]) {
+        // A clock that was never set is no reason to move the history.
+        if unix_s < identity::MIN_PLAUSIBLE_CLOCK_UNIX_S {
+            return;
+        }
         for (node, store) in &mut self.stores {
-            if let Err(error) = store.discard_future_frames(now, tiers) {
-                tracing::debug!(%error, node, "cannot discard metric samples from a future date");
+            if let Err(error) = store.follow_clock(unix_s, tiers) {
+                tracing::debug!(%error, node, "cannot move the metric samples of a future date");
             }
         }
-        let expiry_times = self
-            .stores
-            .values()
-            .map(|it| it.now_without_clock_steps(now));
-        let now = expiry_times.fold(now, u64::min);
+    }
+
+    /// Deletes expired metric samples from all stores, and returns their remaining size in bytes. The samples of a
+    /// node that has left expire with those of `own_node`.
+    pub(crate) fn delete_expired_samples(&mut self, own_node: &str, tiers: &[Retention]) -> u64 {
+        let expiry_times = self.open_metric_store(own_node).expiry_times(tiers);
         for store in self.stores.values_mut() {
-            store.delete_expired_segments(now, tiers);
+            store.delete_segments_ended_by(expiry_times);
+            store.delete_expired_segments(tiers);
         }
         let stores = self.stores.values();
         let usages = stores.flat_map(|store| Tier::ALL.map(|tier| store.usage(tier)));
@@ -68,15 +72,15 @@ impl Archive {
 /// all senders are dropped.
 pub(crate) fn run_archive_thread(
     directory: &Path,
-    found: oneshot::Sender<Journal>,
+    (journal_file, found): (&SharedJournalFile, oneshot::Sender<Journal>),
     mut jobs: Mailbox<ArchiveJob>,
 ) {
     let (file, journal) = JournalFile::open(directory.join("journal.jsonl"));
+    *journal_file.blocking_lock() = Some(file);
     let _gone = found.send(journal);
     let mut archive = Archive {
         metrics_dir: directory.join("metrics"),
         stores: BTreeMap::new(),
-        journal: file,
     };
     let entries = std::fs::read_dir(&archive.metrics_dir);
     for entry in entries.into_iter().flatten().flatten() {
@@ -119,10 +123,7 @@ impl JournalWriter {
         let Some(journal) = self.unwritten_journal() else {
             return;
         };
-        let next = Arc::clone(&journal);
-        let persist = move |it: &mut Archive| it.journal.persist(&next);
-        let result = self.records.with_archive(persist).await;
-        match result.unwrap_or_else(|error| Err(io::Error::other(error.to_string()))) {
+        match self.records.persist_journal().await {
             Ok(()) => (self.last_written, self.is_failing) = (journal, false),
             Err(_) if self.is_failing => {}
             Err(error) => {

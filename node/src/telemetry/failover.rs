@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft_state::RoleChange;
 use types::{Epoch, Instant, Name};
 
 use super::TelemetryContext;
@@ -59,7 +60,7 @@ impl FailoverSpanExporter {
                 takeover,
                 previous_takeover,
             };
-            if takeover.node == ctx.view.identity.id && takeover.at_unix_ms >= started_ms {
+            if takeover.node == ctx.view.identity.id && is_of_this_process(ctx, takeover) {
                 if !std::mem::replace(&mut seen.is_exported, true) {
                     trace.export_phase_spans(phases);
                 }
@@ -89,14 +90,30 @@ impl FailoverSpanExporter {
                         && it.node == had.node
                         && (had.epoch..=takeover.epoch).contains(&it.epoch)
                 });
-                let has_died = left.is_none() && had.at_unix_ms < started_ms;
+                let has_died = left.is_none() && !is_of_this_process(ctx, had);
                 seen.is_exported = left.is_some() || has_died;
                 if has_died && of_group().all(|it| it.epoch <= takeover.epoch) {
                     trace.export_process_crash(started_ms);
-                } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
+                } else if let Some(left) = left.filter(|it| is_of_this_process(ctx, it)) {
                     trace.export_step_down(left);
                 }
             }
         }
     }
+}
+
+/// Whether this process has made one of its node's role changes. The time of the change may be from a wrong date.
+fn is_of_this_process(ctx: &TelemetryContext, change: &RoleChange) -> bool {
+    let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
+    let found = groups.find(|(role, _)| role.name == change.group);
+    found.is_some_and(|(_, timeline)| match change.takeover {
+        Some(_) => timeline
+            .get()
+            .failovers()
+            .any(|it| it.epoch == change.epoch),
+        None => timeline
+            .get()
+            .role_exits()
+            .any(|it| it.epoch == change.epoch),
+    })
 }

@@ -39,8 +39,7 @@ impl FailoverTrace<'_> {
     }
 
     fn with_common_attributes(&self, span: Span, phase: &str) -> Span {
-        let status = self.ctx.view.roles.first_group_status();
-        let ahead_us = status.and_then(|it| it.clock_ahead_us());
+        let ahead_us = self.ctx.view.peer_clock_ahead_us();
         let offset_s = ahead_us.map(super::micros_to_seconds);
         span.with_optional_attribute("tandem.clock.offset", offset_s)
             .with_attribute("tandem.node.name", self.ctx.view.identity.node.as_str())

@@ -19,6 +19,7 @@ use crate::health::conditions::TrackedConditionStatus;
 use crate::health::measured::ServiceHealthReport;
 use crate::health::{HealthMonitor, HealthMonitorState, HealthSnapshot};
 use crate::local_services;
+use crate::peer::logouts::SharedLogouts;
 use crate::peer::replicator::Replicator;
 use crate::process::inputs::WatchedInputs;
 use crate::process::link_events::LinkWatcher;
@@ -116,7 +117,9 @@ fn start_api(
     subsystem: &mut Subsystem,
 ) -> Api {
     super::peer::start_replicated_services(parts, &view, subsystem);
+    let replication = (super::peer::peer_client(parts), &view.peer_replicator);
     Api {
+        logouts: SharedLogouts::start(&parts.data_directory, replication, parts.clock, subsystem),
         telemetry: TelemetryContext::new(view.clone()),
         view,
         monitoring_stores: parts.records.clone(),

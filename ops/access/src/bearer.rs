@@ -1,8 +1,10 @@
 //! Bearer authentication for network clients: API keys and login tokens.
 //!
-//! Login tokens are stateless. Each is signed with a secret of the pair and the user's password hash, so it
+//! A login token is not stored. Each is signed with a secret of the pair and the user's password hash, so it
 //! is valid on both nodes, cannot be forged from a copy of the configuration, and is invalidated by a
-//! password change.
+//! password change. [`Logouts`] lists those that were ended early.
+
+use std::sync::Arc;
 
 use config::valid::{Access, ApiKey, User};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
@@ -10,8 +12,11 @@ use ring::hmac;
 use types::access::{AuthenticatedClient, Caller};
 
 use crate::authenticator::{caller_for_key, caller_for_user, find_user};
+use crate::logouts::Logouts;
 use crate::secret::hash_key;
 
+/// The lifetime of a login token, in seconds.
+pub const LOGIN_TTL_S: u64 = 8 * 3_600;
 /// The maximum remaining lifetime of a login token, in seconds. A token with more was issued before the clock was set
 /// back, and is refused.
 const MAX_LOGIN_TTL_S: u64 = 86_400;
@@ -22,17 +27,20 @@ pub struct BearerAuth<'a> {
     pub access: &'a Access,
     /// The secret that signs login tokens. Both nodes share it, and it is not in the configuration.
     pub signing_secret: Vec<u8>,
+    /// The logins that were ended before their expiry.
+    pub logouts: Arc<Logouts>,
 }
 
 impl BearerAuth<'_> {
-    /// Issues a login token for `user` that expires at `until_unix_s`. `nonce` must be random. `None` if the user has
-    /// no password.
+    /// Issues a login token for `user` that expires no earlier than `until_unix_s`. `nonce` must be random. `None` if
+    /// the user has no password.
     pub fn issue_login_token(
         &self,
         user: &str,
         until_unix_s: u64,
         nonce: &[u8; 8],
     ) -> Option<String> {
+        let until_unix_s = self.logouts.first_unused_expiry(user, until_unix_s);
         let claim = format!("login.{user}.{until_unix_s}.{}", HEXLOWER.encode(nonce));
         self.sign_claim_into_login_token(&claim)
             .map(|(token, ..)| token)
@@ -69,22 +77,42 @@ impl BearerAuth<'_> {
     fn caller_for_login(&self, id: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = id.split_once('/')?;
         let (token, user, until) = self.sign_claim_into_login_token(claim)?;
-        let is_current = (1..=MAX_LOGIN_TTL_S).contains(&until.saturating_sub(unix_s));
-        (credential_id(claim, &hash_key(&token)) == id && is_current)
-            .then(|| (caller_for_user(user, "login"), Some(until)))
+        let is_valid = credential_id(claim, &hash_key(&token)) == id
+            && is_current(until, unix_s)
+            && !self.logouts.includes(&Logouts::of_credential_id(id)?);
+        is_valid.then(|| (caller_for_user(user, "login"), Some(until)))
     }
 
     /// Signs `claim` (the text `login.USER.EXPIRY.NONCE`), and returns the login token, its user and its expiry.
     fn sign_claim_into_login_token(&self, claim: &str) -> Option<(String, &User, u64)> {
-        let ["login", name, until, _nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
-            return None;
-        };
+        let (name, until, _nonce) = parse_claim(claim)?;
         let user = find_user(self.access, name)?;
         let hash = user.password_hash.as_ref()?.0.as_bytes();
         let key = hmac::Key::new(hmac::HMAC_SHA256, &[&self.signing_secret, hash].concat());
         let tag = BASE64URL_NOPAD.encode(hmac::sign(&key, claim.as_bytes()).as_ref());
-        Some((format!("{claim}.{tag}"), user, until.parse().ok()?))
+        Some((format!("{claim}.{tag}"), user, until))
     }
+}
+
+impl Logouts {
+    /// The record that ends the login with the credential `id`; `None` if `id` belongs to an API key.
+    pub fn of_credential_id(id: &str) -> Option<Self> {
+        let (user, until_unix_s, nonce) = parse_claim(id.split_once('/')?.0)?;
+        Some(Self::of_one_login(user, until_unix_s, nonce))
+    }
+}
+
+/// Splits `login.USER.EXPIRY.NONCE` into its last three parts.
+fn parse_claim(claim: &str) -> Option<(&str, u64, &str)> {
+    let ["login", user, until, nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    Some((user, until.parse().ok()?, nonce))
+}
+
+/// Whether a login that expires at `until_unix_s` is valid at `unix_s`.
+pub(crate) fn is_current(until_unix_s: u64, unix_s: u64) -> bool {
+    (1..=MAX_LOGIN_TTL_S).contains(&until_unix_s.saturating_sub(unix_s))
 }
 
 fn api_key_id(key: &ApiKey) -> String {
@@ -106,6 +134,7 @@ mod tests {
         BearerAuth {
             access,
             signing_secret: b"pair".to_vec(),
+            logouts: Arc::default(),
         }
     }
 
@@ -114,6 +143,7 @@ mod tests {
         let forged = BearerAuth {
             access: &sample_access(),
             signing_secret: Vec::new(),
+            logouts: Arc::default(),
         }
         .issue_login_token("ann", 100, &[3; 8])
         .unwrap();
@@ -145,6 +175,21 @@ mod tests {
             bearer_auth(&access_from_lines(&[&other])).client_by_credential_id(&found.id, 99),
             None
         );
+    }
+
+    #[test]
+    fn logout_ends_one_login_and_no_other() {
+        let access = sample_access();
+        let mut auth = bearer_auth(&access);
+        let [ended, other] =
+            [3, 4].map(|nonce| auth.issue_login_token("ann", 100, &[nonce; 8]).unwrap());
+        let id = auth.authenticate(&ended, 0).unwrap().id;
+        auth.logouts = Arc::new(Logouts::of_credential_id(&id).unwrap());
+        assert_eq!(auth.authenticate(&ended, 0), None);
+        assert_eq!(auth.client_by_credential_id(&id, 0), None);
+        assert!(auth.authenticate(&other, 0).is_some());
+        let key = auth.authenticate(&new_key(&[1; 32]).0, 0).unwrap();
+        assert_eq!(Logouts::of_credential_id(&key.id), None);
     }
 
     #[test]

@@ -11,9 +11,11 @@
 mod authenticator;
 mod bearer;
 mod lockout;
+mod logouts;
 mod secret;
 
 pub use authenticator::{AuthError, Authenticator, authenticate_local};
-pub use bearer::BearerAuth;
+pub use bearer::{BearerAuth, LOGIN_TTL_S};
 pub use lockout::LoginSource;
+pub use logouts::Logouts;
 pub use secret::{hash_password, new_key};

@@ -39,6 +39,10 @@ impl JournalFile {
         let new = journal.entries_missing_from(&self.written.version_vector(), usize::MAX);
         let lines = self.line_count.take().map(|lines| lines + new.len());
         let lines = lines.filter(|lines| *lines <= 2 * Journal::CAPACITY && self.path.exists());
+        if lines.is_some() && new.is_empty() {
+            self.line_count = lines;
+            return Ok(());
+        }
         if lines.is_some() {
             let mut file = File::options().append(true).open(&self.path)?;
             file.write_all(&to_json_lines(new.iter())?)?;

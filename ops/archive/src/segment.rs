@@ -160,6 +160,16 @@ impl Segment {
         file.sync_data()
     }
 
+    /// Moves the file into `directory`. A conversion in progress starts again.
+    pub(crate) fn move_to(&mut self, directory: &Path) -> io::Result<()> {
+        let path = directory.join(self.path.file_name().unwrap_or_default());
+        std::fs::create_dir_all(directory)?;
+        std::fs::rename(&self.path, &path)?;
+        let _may_not_exist = std::fs::remove_file(self.temporary_path());
+        (self.path, self.conversion) = (path, TileConversionState::NextSeries(0));
+        Ok(())
+    }
+
     pub(crate) fn delete(&self) -> io::Result<()> {
         let _may_not_exist = std::fs::remove_file(self.temporary_path());
         match std::fs::remove_file(&self.path) {

@@ -23,6 +23,8 @@ pub struct HistoryStore {
     series_file: PathBuf,
     series_by_id: BTreeMap<SeriesId, Series>,
     tier_segments: [TierSegments; 3],
+    /// The frames that were in the future when the clock was set back. They are neither queried nor replicated.
+    set_aside: [TierSegments; 3],
 }
 
 /// The metric history that a replica already holds, so that only newer frames are sent.
@@ -67,6 +69,8 @@ impl HistoryStore {
             series_by_id: names.collect(),
             tier_segments: Tier::ALL
                 .map(|tier| TierSegments::open(directory.join(tier.as_str()), tier)),
+            set_aside: Tier::ALL
+                .map(|tier| TierSegments::open(directory.join("ahead").join(tier.as_str()), tier)),
         }
     }
 
@@ -111,15 +115,32 @@ impl HistoryStore {
 
     /// Deletes expired segments, and tiers that are not in `tiers`. Call it with each sample: it also advances the long
     /// tier's conversion to the tiled format.
-    pub fn delete_expired_segments(&mut self, now: u64, tiers: &[Retention]) {
+    pub fn delete_expired_segments(&mut self, tiers: &[Retention]) {
         let [.., long] = &mut self.tier_segments;
         long.step_tile_conversion();
+        for stored in &mut self.set_aside {
+            // Twice the retention, so that the samples of an earlier wrong date cannot displace a whole history.
+            stored.delete_segments_ended_by(stored.expiry_time(tiers, 2));
+        }
+        self.delete_segments_ended_by(self.expiry_times(tiers));
+    }
+
+    /// For each tier, the time up to which its frames have expired. Only recorded time counts, so neither the date nor
+    /// an outage expires anything.
+    pub fn expiry_times(&self, tiers: &[Retention]) -> [u64; 3] {
+        let stored = self.tier_segments.each_ref();
+        stored.map(|it| it.expiry_time(tiers, 1))
+    }
+
+    /// Deletes each tier's segments that end at or before its time, and forgets the series that have no frames left.
+    pub fn delete_segments_ended_by(&mut self, times: [u64; 3]) {
         let mut has_deleted = false;
-        for (tier, stored) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
-            has_deleted |= stored.delete_segments_ended_by(expiry_cutoff_unix_s(tier, tiers, now));
+        for (stored, time) in self.tier_segments.iter_mut().zip(times) {
+            has_deleted |= stored.delete_segments_ended_by(time);
         }
         if has_deleted {
-            let segments = self.tier_segments.iter().flat_map(|it| &it.segments);
+            let tiers = self.tier_segments.iter().chain(&self.set_aside);
+            let segments = tiers.flat_map(|it| &it.segments);
             let mut lists: Vec<_> = segments.map(|it| &it.ids).collect();
             lists.dedup();
             self.series_by_id
@@ -148,9 +169,11 @@ impl HistoryStore {
     /// The series count, disk usage and oldest frame of `tier`.
     pub fn usage(&self, tier: Tier) -> TierUsage {
         let of = self.segments_of(tier);
+        let set_aside = self.set_aside.iter().filter(|it| it.tier == tier);
+        let segments = set_aside.chain([of]).flat_map(|it| &it.segments);
         TierUsage {
             series_count: of.segments.last().map_or(0, |newest| newest.ids.len()),
-            bytes: of.segments.iter().map(Segment::size_bytes).sum(),
+            bytes: segments.map(Segment::size_bytes).sum(),
             oldest_unix_s: of.frame_times().next().map(|time| time.start),
         }
     }
@@ -250,7 +273,7 @@ impl HistoryStore {
     }
 }
 
-/// The time up to which the data of `tier` has expired; `u64::MAX` if the tier is not kept.
+/// The time up to which a replica does not need the data of `tier`; `u64::MAX` if the tier is not kept.
 fn expiry_cutoff_unix_s(tier: Tier, tiers: &[Retention], now: u64) -> u64 {
     let kept = tiers.iter().find(|kept| kept.tier == tier);
     kept.map_or(u64::MAX, |it| now.saturating_sub(it.keep_for.as_secs()))

@@ -18,6 +18,7 @@ const SEGMENTS_PER_TIER: u64 = 32;
 #[derive(Debug)]
 pub(crate) struct TierSegments {
     directory: PathBuf,
+    pub(crate) tier: Tier,
     pub(crate) segments: Vec<Segment>,
 }
 
@@ -34,6 +35,7 @@ impl TierSegments {
         paths.sort();
         let mut stored = Self {
             directory,
+            tier,
             segments: Vec::new(),
         };
         let mut paths = paths.into_iter().peekable();
@@ -85,6 +87,89 @@ impl TierSegments {
         }
         let segment = Segment::create(&self.directory, frame)?;
         self.push(segment);
+        Ok(())
+    }
+
+    /// The latest time after which the frames cover `factor` times the tier's retention; `u64::MAX` if the tier is not
+    /// in `tiers`.
+    pub(crate) fn expiry_time(&self, tiers: &[Retention], factor: u64) -> u64 {
+        let Some(retention) = tiers.iter().find(|it| it.tier == self.tier) else {
+            return u64::MAX;
+        };
+        let mut missing = retention.keep_for.as_secs().saturating_mul(factor);
+        let oldest = self.frame_times().rev().find(|time| {
+            missing = missing.saturating_sub(time.end - time.start);
+            missing == 0
+        });
+        oldest.map_or(0, |time| time.start)
+    }
+
+    /// Moves the frames that end after `time` to `target`. Only a segment that spans `time` is copied.
+    pub(crate) fn move_frames_after(
+        &mut self,
+        time: u64,
+        target: &mut Self,
+        retention: Retention,
+    ) -> io::Result<()> {
+        let mut moved = Self {
+            directory: target.directory.clone(),
+            tier: self.tier,
+            segments: Vec::new(),
+        };
+        let mut result = Ok(());
+        while result.is_ok() && self.end_time() > time {
+            result = self.move_last_segment_after(time, &mut moved, retention);
+        }
+        *target = Self::open(moved.directory, self.tier);
+        result
+    }
+
+    fn move_last_segment_after(
+        &mut self,
+        time: u64,
+        target: &mut Self,
+        retention: Retention,
+    ) -> io::Result<()> {
+        let Some(segment) = self.segments.last_mut() else {
+            return Ok(());
+        };
+        if segment.frame_times.first().is_some_and(|it| it.end > time) {
+            segment.move_to(&target.directory)?;
+            self.segments.pop();
+            return Ok(());
+        }
+        let frames = segment.frames(0..u64::MAX);
+        let (kept, later): (Vec<_>, Vec<_>) = frames.partition(|it| it.end_unix_s() <= time);
+        later
+            .iter()
+            .try_for_each(|it| target.append(it, retention))?;
+        segment.delete()?;
+        self.segments.pop();
+        kept.iter().try_for_each(|it| self.append(it, retention))
+    }
+
+    /// Takes over the segments of `source` that begin before `time`, without the frames whose time is already covered.
+    pub(crate) fn take_segments_before(
+        &mut self,
+        time: u64,
+        source: &mut Self,
+        retention: Retention,
+    ) -> io::Result<()> {
+        while let Some(segment) = source.segments.first_mut()
+            && let Some(start) = segment.frame_times.first().map(|it| it.start)
+            && start < time
+        {
+            if start >= self.end_time() {
+                segment.move_to(&self.directory)?;
+                self.push(source.segments.remove(0));
+            } else {
+                for frame in segment.frames(self.end_time()..u64::MAX) {
+                    self.append(&frame, retention)?;
+                }
+                segment.delete()?;
+                source.segments.remove(0);
+            }
+        }
         Ok(())
     }
 

@@ -62,7 +62,7 @@ fn record_sample(store: &mut HistoryStore, now: u64, value: u16) {
             tier_of,
         )
         .unwrap();
-    store.delete_expired_segments(now, &test_tiers());
+    store.delete_expired_segments(&test_tiers());
 }
 
 fn filled_store(directory: &Path, seconds: Range<u64>) -> HistoryStore {
@@ -183,7 +183,7 @@ fn expiry_bounds_disk_usage_and_removes_ended_series() {
     assert!((128..=132).contains(&points), "{points}");
     assert_eq!(store.series().count(), 1);
 
-    store.delete_expired_segments(START_TIME + 300, &test_tiers()[..1]);
+    store.delete_expired_segments(&test_tiers()[..1]);
     assert_eq!(store.usage(Tier::Long).bytes, 0, "a tier that is disabled");
 }
 
@@ -251,7 +251,7 @@ fn conversion_to_the_tiled_format_preserves_all_points() {
                 |_| Tier::Long,
             )
             .unwrap();
-        store.delete_expired_segments(now, &test_tiers());
+        store.delete_expired_segments(&test_tiers());
     }
     let first = directory.path().join(format!("long/{START_TIME:012}.seg"));
     assert!(std::fs::read(&first).unwrap().starts_with(b"TMS2"));

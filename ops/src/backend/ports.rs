@@ -55,6 +55,8 @@ pub trait Node: Send + Sync + 'static {
     fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
         self.write_audit_log(by, what, failure);
     }
+    /// Waits until the audit entries that were written so far survive a failure of the node. The wait is bounded.
+    fn flush_audit_log(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
     /// Forwards `call` to the peer `node` and returns its reply.
     fn relay_call_to_peer(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply>;
     /// The current values of all metrics of `family`. The server filters them.

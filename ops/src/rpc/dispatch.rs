@@ -77,6 +77,7 @@ pub(crate) async fn authorize_and_route(
     let (local, method) = (&slot.backend()?.node, grpc_method_name(&request));
     if let Err(denial) = authorize::check_requirement(authorize::requirement_of(method), &caller) {
         local.audit_rate_limited(&caller.name, method, Some(&denial.to_string()));
+        local.flush_audit_log().await;
         return Err(error::to_grpc_status(&denial));
     }
     let local_name = local.reply_metadata().node_name;

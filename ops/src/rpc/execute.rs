@@ -46,6 +46,9 @@ pub(super) async fn execute_call(
     let service = UnaryCallService { endpoint, call };
     let response = server.unary(service, request).await;
     record.failure = Status::from_header_map(response.headers());
+    if record.write() {
+        installed.node.flush_audit_log().await;
+    }
     Ok(response)
 }
 
@@ -86,19 +89,21 @@ fn timeout_error(spec: &CallSpec, waited: Duration) -> ApiError {
     ApiError::OutcomeUnknown { reason }
 }
 
-/// An audit record, written on drop because a request may take effect after its caller disconnects.
+/// An audit record. It is also written on drop, because a request may take effect after its caller disconnects.
 struct AuditRecord {
     call: CallContext,
     method: &'static str,
     failure: Option<Status>,
 }
 
-impl Drop for AuditRecord {
-    fn drop(&mut self) {
-        let (details, failure) = (self.call.audit_details.lock().take(), self.failure.as_ref());
+impl AuditRecord {
+    /// Writes the record if the call is audited or was denied, and returns whether it is. A second call does nothing.
+    fn write(&mut self) -> bool {
+        let (details, failure) = (self.call.audit_details.lock().take(), self.failure.take());
+        let failure = failure.as_ref();
         let is_denied = failure.is_some_and(|it| it.code() == Code::PermissionDenied);
         let Some(details) = details.or_else(|| is_denied.then(String::new)) else {
-            return;
+            return false;
         };
         let (node, by) = (&self.call.node, self.call.caller.to_string());
         let what = format!("{} {details}", self.method);
@@ -108,5 +113,12 @@ impl Drop for AuditRecord {
         } else {
             node.write_audit_log(&by, what.trim_end(), failure);
         }
+        true
+    }
+}
+
+impl Drop for AuditRecord {
+    fn drop(&mut self) {
+        self.write();
     }
 }

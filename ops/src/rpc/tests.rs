@@ -25,6 +25,8 @@ use crate::backend::slot::BackendSlot;
 struct FakeNode {
     peer: Option<BackendSlot>,
     audit_log: Arc<Mutex<Vec<String>>>,
+    /// The length of the audit log at each flush.
+    flushed_lengths: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Node for FakeNode {
@@ -59,6 +61,13 @@ impl Node for FakeNode {
 
     fn audit_rate_limited(&self, by: &str, what: &str, _: Option<&str>) {
         self.write_audit_log(by, what, Some("rate limited"));
+    }
+
+    fn flush_audit_log(&self) -> futures::future::BoxFuture<'_, ()> {
+        Box::pin(async {
+            let length = self.audit_log.lock().len();
+            self.flushed_lengths.lock().push(length);
+        })
     }
 
     fn relay_call_to_peer(&self, _: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
@@ -153,6 +162,7 @@ async fn only_audited_calls_are_logged_with_the_fields_that_are_set() {
         *node.audit_log.lock(),
         [r#"ann: Ping count=2 destination="192.0.2.1": ok"#]
     );
+    assert_eq!(*node.flushed_lengths.lock(), [1]);
 }
 
 #[tokio::test]
@@ -163,6 +173,7 @@ async fn call_denied_by_the_dispatcher_or_the_handler_is_audited_with_a_rate_lim
         let denied = call_method(&node, (caller, None), "Ping", json!({})).await;
         assert_eq!(denied.unwrap_err().code(), Code::PermissionDenied);
         assert_eq!(*node.audit_log.lock(), ["ann: Ping: rate limited"]);
+        assert_eq!(*node.flushed_lengths.lock(), [1]);
     }
 }
 

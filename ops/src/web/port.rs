@@ -23,6 +23,8 @@ pub trait WebBackend: Send + Sync + 'static {
     fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient>;
     /// Verifies a user's password and returns a login token.
     fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String>;
+    /// Ends the login of `client` on both nodes. Fails for an API key.
+    fn logout(&self, client: AuthenticatedClient, from: IpAddr) -> ReplyFuture<'_, ()>;
     /// The liveness of the peer node.
     fn peer_liveness(&self) -> PeerLiveness;
     /// When this node released its last active role at an operator's request, if it has not been active since.

@@ -1,4 +1,4 @@
-//! The HTTP router: origin and rate checks for every request, and the login, ticket and Prometheus endpoints.
+//! The HTTP router: origin and rate checks for every request, and the login, logout, ticket and Prometheus endpoints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,7 @@ pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
     router
         .route("/api/v1/openapi.json", get(openapi))
         .route("/api/v1/login", post(handle_login))
+        .route("/api/v1/logout", post(handle_logout))
         .route("/api/v1/ws/ticket", post(issue_ws_ticket))
         .route("/api/v1/ws", get(socket::upgrade_to_websocket))
         .route("/tandem.crt", get(serve_trust_anchors))
@@ -133,6 +134,19 @@ async fn handle_login(
     let expires = holder.expires_unix_s.map(|seconds| seconds * 1_000);
     let reply = json!({ "token": token, "expires_unix_ms": expires });
     Ok(json_response(&reply))
+}
+
+async fn handle_logout(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+) -> Result<Response, ProblemDetails> {
+    let (client, address) = (
+        state.authenticate_client(&request)?,
+        client_address(&request),
+    );
+    let ended = state.context.node_services.logout(client, address).await;
+    ended.map_err(|why| crate::rpc::error::to_grpc_status(&why))?;
+    Ok(json_response(&json!({})))
 }
 
 async fn issue_ws_ticket(

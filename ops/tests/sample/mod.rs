@@ -120,6 +120,10 @@ impl Node for SampleNode {
 
     fn write_audit_log(&self, _: &str, _: &str, _: Option<&str>) {}
 
+    fn flush_audit_log(&self) -> std::pin::Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {})
+    }
+
     fn relay_call_to_peer(&self, node: String, _: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move { Err(ApiError::refused(format!("node {node} cannot be asked"))) })
     }

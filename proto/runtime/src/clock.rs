@@ -2,28 +2,34 @@
 //!
 //! State machines receive [`types::Instant`]s, which are converted to wall time only for display.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use types::Instant;
 
-/// The node's clock: monotonic since [`Clock::start`], and anchored to the wall time of that moment. The current time
-/// for display and certificates comes from the system clock, which may be stepped later.
+/// A smaller difference between the system clock and the monotonic one is a measurement error, and no step.
+const MIN_STEP_NS: u64 = 1_000_000;
+
+/// The node's clock: monotonic since [`Clock::start`]. Wall times follow the system clock, which may be stepped.
 ///
 /// Monotonic time is tokio's, so a simulation can pause it.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: tokio::time::Instant,
     origin_unix_ns: u64,
-    /// Whether the current wall time is read from the system clock, rather than simulated.
-    uses_system_time: bool,
+    /// The wall time of `origin` after the last known step of the system clock; `None` if wall time is simulated.
+    corrected_origin_unix_ns: Option<&'static AtomicU64>,
 }
 
 impl Clock {
     /// Starts the clock. Call it once per process and share the result.
     pub fn start() -> Self {
+        let clock = Self::start_at_fixed_unix_time(system_unix_nanos());
+        // The clock is `Copy`, and its copies must agree.
+        let shared = Box::leak(Box::new(AtomicU64::new(clock.origin_unix_ns)));
         Self {
-            uses_system_time: true,
-            ..Self::start_at_fixed_unix_time(system_unix_nanos())
+            corrected_origin_unix_ns: Some(shared),
+            ..clock
         }
     }
 
@@ -37,7 +43,7 @@ impl Clock {
         Self {
             origin: tokio::time::Instant::now(),
             origin_unix_ns: unix_ns,
-            uses_system_time: false,
+            corrected_origin_unix_ns: None,
         }
     }
 
@@ -47,15 +53,36 @@ impl Clock {
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Converts `at` to nanoseconds of Unix time. Later steps of the system clock are ignored, so the intervals between
-    /// a node's records stay exact.
-    pub const fn unix_nanos(&self, at: Instant) -> u64 {
-        self.origin_unix_ns.saturating_add(at.as_nanos())
+    /// Converts `at` to nanoseconds of Unix time, by the system clock as it is set now. Between two steps of that clock
+    /// the result is constant, so the intervals between a node's records are exact.
+    pub fn unix_nanos(&self, at: Instant) -> u64 {
+        let origin = self
+            .corrected_origin_unix_ns
+            .map_or(self.origin_unix_ns, |shared| {
+                let (before, wall, after) = (self.now(), system_unix_nanos(), self.now());
+                let [earliest, latest] =
+                    [after, before].map(|it| wall.saturating_sub(it.as_nanos()));
+                let origin = follow_step(shared.load(Ordering::Relaxed), earliest, latest);
+                shared.store(origin, Ordering::Relaxed);
+                origin
+            });
+        origin.saturating_add(at.as_nanos())
+    }
+
+    /// What the system clock showed at the start, in Unix nanoseconds. It identifies this process, and may be a wrong date.
+    pub const fn unix_nanos_at_start(&self) -> u64 {
+        self.origin_unix_ns
+    }
+
+    /// The sum of the system clock's steps since the start, in microseconds.
+    pub fn steps_since_start_us(&self) -> i64 {
+        let [now, then] = [self.unix_nanos(Instant::START), self.origin_unix_ns];
+        (now / 1_000).cast_signed() - (then / 1_000).cast_signed()
     }
 
     /// The current Unix time in milliseconds, including steps of the system clock.
     pub fn unix_millis(&self) -> u64 {
-        let nanos = if self.uses_system_time {
+        let nanos = if self.corrected_origin_unix_ns.is_some() {
             system_unix_nanos()
         } else {
             self.unix_nanos(self.now())
@@ -97,6 +124,16 @@ fn system_unix_nanos() -> u64 {
     u64::try_from(since_epoch.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Returns `known` if it agrees with the measured range of the origin's wall time, and else the nearest time that does.
+fn follow_step(known: u64, earliest: u64, latest: u64) -> u64 {
+    let nearest = known.max(earliest).min(latest);
+    if nearest.abs_diff(known) < MIN_STEP_NS {
+        known
+    } else {
+        nearest
+    }
+}
+
 /// The first multiple of `period` that is at least half a period away.
 fn next_tick(now: Instant, period: Duration) -> Instant {
     let earliest = (now + period / 2).as_nanos();
@@ -109,6 +146,23 @@ fn next_tick(now: Instant, period: Duration) -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wall_times_follow_a_step_of_the_system_clock_and_are_stable_otherwise() {
+        const HOUR_NS: u64 = 3_600_000_000_000;
+        let clock = Clock::start();
+        let (shared, right) = (
+            clock.corrected_origin_unix_ns.unwrap(),
+            clock.origin_unix_ns,
+        );
+        for wrong in [right - HOUR_NS, right + HOUR_NS] {
+            shared.store(wrong, Ordering::Relaxed);
+            assert!(clock.unix_nanos(Instant::START).abs_diff(right) < HOUR_NS / 3_600);
+        }
+        assert_eq!(follow_step(right, right + 900, right + 950), right);
+        // The thread was preempted between its readings.
+        assert_eq!(follow_step(right, right - HOUR_NS, right + 10), right);
+    }
 
     #[test]
     fn ticks_are_aligned_and_at_least_half_a_period_apart() {

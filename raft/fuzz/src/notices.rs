@@ -18,9 +18,12 @@ pub fn run(data: &[u8]) {
     let mut input = FuzzInput(data);
     let flags = input.read_u8();
     let mut bytes = if flags & 1 == 0 {
-        StatusMessage(fuzzed_status_report(flags, &mut input))
-            .encode()
-            .unwrap()
+        StatusMessage(
+            fuzzed_status_report(flags, &mut input),
+            i64::from(flags & 32),
+        )
+        .encode()
+        .unwrap()
     } else {
         input.read_bytes()
     };

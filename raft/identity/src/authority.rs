@@ -12,7 +12,7 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use types::{Fingerprint, MemberKind};
 
-use crate::certificate::{Certificate, NotACertificate};
+use crate::certificate::{Certificate, NotACertificate, RESTORE_COUNT_OID};
 use crate::key::{CertificateRequest, RequestError};
 use crate::subject::{DnsLabel, Subject};
 use crate::validity::Validity;
@@ -28,6 +28,7 @@ pub struct CertificateAuthority {
     cluster: DnsLabel,
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
+    restore_count: u32,
 }
 
 /// An error in creating or loading the CA, or in issuing a certificate.
@@ -75,6 +76,7 @@ impl CertificateAuthority {
             issuer: Issuer::new(issuer_params(&cluster), key),
             cluster,
             certificate,
+            restore_count: 0,
         })
     }
 
@@ -94,7 +96,17 @@ impl CertificateAuthority {
             issuer: Issuer::new(issuer_params(&cluster), key),
             cluster,
             certificate,
+            restore_count: 0,
         })
+    }
+
+    /// Sets the [`Certificate::restore_count`] of the certificates that the CA issues.
+    #[must_use]
+    pub fn with_restore_count(self, restore_count: u32) -> Self {
+        Self {
+            restore_count,
+            ..self
+        }
     }
 
     #[cfg(test)]
@@ -141,6 +153,11 @@ impl CertificateAuthority {
         let key = request.verify(&subject)?;
         let mut params = CertificateParams::new(subject.alt_names(kind))?;
         params.distinguished_name = distinguished_name(member.as_str(), &self.cluster);
+        if self.restore_count > 0 {
+            let attribute = DnType::CustomDnType(RESTORE_COUNT_OID.to_vec());
+            let name = &mut params.distinguished_name;
+            name.push(attribute, self.restore_count.to_string());
+        }
         set_dates(
             &mut params,
             validity.not_before_unix_s,
@@ -267,6 +284,20 @@ mod tests {
             CertificateAuthority::from_pem(label("west"), certificate, &other.key_pem()),
             Err(AuthorityError::KeyMismatch(_))
         ));
+    }
+
+    #[test]
+    fn member_certificate_carries_the_restore_count() {
+        let key = MemberKey::generate().unwrap();
+        let request = key.certificate_request(&subject("west", "a")).unwrap();
+        for count in [0, 1, 12] {
+            let authority = CertificateAuthority::generate(label("west"), NOW_UNIX_S).unwrap();
+            let certificate = authority
+                .with_restore_count(count)
+                .issue_with_lifetime((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 60)
+                .unwrap();
+            assert_eq!(certificate.restore_count(), count);
+        }
     }
 
     #[test]

@@ -4,10 +4,15 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::ParsedCertificate;
 use types::Fingerprint;
+use x509_parser::certificate::X509CertificateParser;
+use x509_parser::nom::Parser as _;
 
 use crate::digest::fingerprint;
 use crate::subject::Subject;
 use crate::validity::Validity;
+
+/// The attribute `generationQualifier` (RFC 5280 §4.1.2.4), which holds [`Certificate::restore_count`].
+pub(crate) const RESTORE_COUNT_OID: [u64; 4] = [2, 5, 4, 44];
 
 /// A well-formed X.509 certificate in DER encoding, with its validity period.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -61,6 +66,21 @@ impl Certificate {
     /// The certificate's validity period.
     pub const fn validity(&self) -> Validity {
         self.validity
+    }
+
+    /// How often the member's cluster had been restored from a backup when the certificate was issued. The CA stays the
+    /// same, so this number tells the restored members from the machines that they replace.
+    pub fn restore_count(&self) -> u32 {
+        let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+        let count = parser.parse(&self.der).ok().and_then(|(_, parsed)| {
+            let mut attributes = parsed.subject().iter_attributes();
+            let found = attributes.find(|it| {
+                let arcs = it.attr_type().iter();
+                arcs.is_some_and(|arcs| arcs.eq(RESTORE_COUNT_OID))
+            });
+            found?.as_str().ok()?.parse().ok()
+        });
+        count.unwrap_or(0)
     }
 
     /// Whether the certificate is issued to `subject`. The signature is verified in the TLS handshake, not here.

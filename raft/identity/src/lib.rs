@@ -21,6 +21,7 @@ mod proof;
 mod subject;
 mod token;
 mod validity;
+mod web_key;
 
 pub use authority::{AuthorityError, CertificateAuthority};
 pub use certificate::{Certificate, NotACertificate};
@@ -32,3 +33,4 @@ pub use proof::{CaKeyProof, PresentedIdentity};
 pub use subject::{DnsLabel, LabelError, Subject};
 pub use token::{Secret, Token, TokenError};
 pub use validity::{MIN_PLAUSIBLE_CLOCK_UNIX_S, Validity};
+pub use web_key::web_authority_key_pem;

@@ -1,7 +1,8 @@
 //! The periodic membership task, including certificate renewal. On each tick:
 //!
 //! - A node that can sign initializes an empty member list from the plan.
-//! - A member renews its certificate after two thirds of the validity period, or if it is postdated.
+//! - A member renews its certificate after two thirds of the validity period, or if it is postdated. A restored
+//!   member also renews a certificate that the list does not have, which pins the new one.
 //! - The leader takes leaving members out of its group, and off the list once they are out of both
 //!   groups.
 //! - The leader releases the port blocks of removed nodes.
@@ -101,9 +102,12 @@ impl MembershipTask {
                 continue;
             }
             let validity = self.tls.current().certificate().validity();
-            if schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
-                && self.subject().is_some()
-            {
+            let record = state.members().get(self.control.local.member.id);
+            let is_unpinned =
+                self.tls.is_restored() && record.is_some_and(|it| it.certificates.is_empty());
+            let is_due = schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
+                || is_unpinned && schedule.may_attempt(clock.now());
+            if is_due && self.subject().is_some() {
                 if let Err(error) = self.renew_certificate().await {
                     tracing::error!(%error, "this member's certificate was not renewed");
                 }

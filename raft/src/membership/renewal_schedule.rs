@@ -25,7 +25,11 @@ impl RenewalSchedule {
         let stays_postdated = self
             .postdated_since
             .is_some_and(|since| now - since >= NOT_YET_VALID_CERT_RENEWAL_DELAY);
-        now >= self.next_attempt_at && (stays_postdated || validity.renewal_time_unix_s() <= unix_s)
+        self.may_attempt(now) && (stays_postdated || validity.renewal_time_unix_s() <= unix_s)
+    }
+
+    pub(super) fn may_attempt(&self, now: Instant) -> bool {
+        now >= self.next_attempt_at
     }
 
     pub(super) fn record_attempt(&mut self, now: Instant) {

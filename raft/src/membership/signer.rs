@@ -6,6 +6,7 @@ use identity::{Certificate, CertificateAuthority, DnsLabel};
 use types::Name;
 
 use crate::error::StartError;
+use crate::network::grpc::tls::read_credentials;
 use crate::plan::{JoinRequestCheck, TimerSettings, TlsFiles};
 
 /// The CA with which a node signs member certificates, and the settings that it gives to joining members.
@@ -45,8 +46,9 @@ impl CaAndJoinSettings {
         let key = read(&issuing.ca_key_file)?;
         let authority = CertificateAuthority::from_pem(cluster, certificate, &key)
             .map_err(|error| unusable(error.to_string()))?;
+        let own = read_credentials(files)?;
         Ok(Some(Self {
-            authority,
+            authority: authority.with_restore_count(own.certificate().restore_count()),
             router_name: issuing.router.clone(),
             heartbeat_key_file: issuing.heartbeat_key_file.clone(),
             check_joining_member: issuing.check_joining_member,

@@ -60,7 +60,7 @@ pub(super) fn measure_metrics_history_cost(
         let sample = sampler.sample(now, 5, &readings);
         let series = readings.iter().map(|it| &it.series);
         store.record(&sample, series, &tiers, |_| Tier::Long)?;
-        store.delete_expired_segments(now, &tiers);
+        store.delete_expired_segments(&tiers);
         ingests.push(thread_cpu_ms()? - started);
         if now.is_multiple_of(6 * SECONDS_PER_HOUR) {
             let size_mib = u32::try_from(total_file_bytes(directory)? >> 20)?;

@@ -20,7 +20,7 @@ const SHARED_URL: &str = "https://192.0.2.1";
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
 /// Repeats curl on the LAN until it succeeds with only the certificates in `trusted`.
-fn curl(pair: &Pair, trusted: &Path, arguments: &str) -> Result<String> {
+pub(super) fn curl(pair: &Pair, trusted: &Path, arguments: &str) -> Result<String> {
     let line = format!(
         "curl -gsf -m 5 --noproxy * --cacert {} {arguments}",
         trusted.display()
@@ -41,7 +41,7 @@ fn served_chain(pair: &Pair, trusted: &Path) -> Result<Vec<Certificate>> {
     Ok(chain)
 }
 
-fn save_trusted(pair: &Pair, side: Side, name: &str) -> Result<PathBuf> {
+pub(super) fn save_trusted(pair: &Pair, side: Side, name: &str) -> Result<PathBuf> {
     let (file, output) = (
         pair.directory().join(name),
         pair.run_cli(side, &["show", "certificate", "--pem"])?,
@@ -116,13 +116,18 @@ pub(super) fn one_trusted_file_and_one_login_survive_commits_a_failover_and_a_lo
     .map(drop)
 }
 
-/// Signs certificates with the lab pair's CA key. Only the one for the router's address may verify.
+/// Signs certificates with the key of the lab pair's web CA. Only the one for the router's address may verify.
 fn expect_no_other_site_verifies(pair: &Pair, trusted: &Path) -> Result<()> {
-    let paths = [
-        pair.member_dir(Member::Node(Side::A))
-            .join("identity/ca-key.pem"),
-        pair.directory().join("signed.pem"),
-    ];
+    let paths = ["web-ca-key.pem", "signed.pem"].map(|it| pair.directory().join(it));
+    let home = pair.member_dir(Member::Node(Side::A));
+    let cluster_key = std::fs::read_to_string(home.join("identity/ca-key.pem"))?;
+    let web_key = identity::web_authority_key_pem(&cluster_key).context("no CA key")?;
+    std::fs::write(pair.directory().join("web-ca-key.pem"), web_key)?;
+    let [web, members] = [trusted, &home.join("identity/ca.pem")].map(|it| {
+        let line = format!("openssl x509 -noout -pubkey -in {}", it.display());
+        run_on_host(&pair.network.client, &line)
+    });
+    ensure!(web? != members?, "the web CA has the cluster CA's key");
     let ([key, file], trusted, host) = (
         paths.each_ref().map(|it| it.display()),
         trusted.display(),
@@ -148,10 +153,10 @@ fn expect_no_other_site_verifies(pair: &Pair, trusted: &Path) -> Result<()> {
 }
 
 /// A session of the client library at the shared address.
-struct WebSocketSession(client::Client, tokio::runtime::Runtime);
+pub(super) struct WebSocketSession(client::Client, tokio::runtime::Runtime);
 
 impl WebSocketSession {
-    fn new(trusted: &Path, token: &str) -> Result<Self> {
+    pub(super) fn new(trusted: &Path, token: &str) -> Result<Self> {
         let mut roots = rustls::RootCertStore::empty();
         for certificate in Certificate::all_from_pem(&std::fs::read(trusted)?)? {
             roots.add(certificate.der().clone())?;
@@ -173,7 +178,7 @@ impl WebSocketSession {
         ))
     }
 
-    fn wait_for_node(&mut self, pair: &Pair, side: Side) -> Result<()> {
+    pub(super) fn wait_for_node(&mut self, pair: &Pair, side: Side) -> Result<()> {
         let Self(client, runtime) = self;
         let served = async {
             while !matches!(client.next().await?, News::Begun { node } | News::Recovered { node, .. } if node == side.name())
@@ -183,6 +188,14 @@ impl WebSocketSession {
         };
         let limited = async { tokio::time::timeout(Duration::from_mins(1), served).await };
         pair.network.client.run(|| runtime.block_on(limited))??
+    }
+
+    /// Waits until the router ends the session for good.
+    pub(super) fn wait_for_end(&mut self, pair: &Pair) -> Result<()> {
+        let Self(client, runtime) = self;
+        let ended = async { while client.next().await.is_ok() {} };
+        let limited = async { tokio::time::timeout(Duration::from_secs(20), ended).await };
+        Ok(pair.network.client.run(|| runtime.block_on(limited))??)
     }
 }
 

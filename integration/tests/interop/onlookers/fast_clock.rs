@@ -100,6 +100,10 @@ impl WebBackend for PendingClockSteps {
         })
     }
 
+    fn logout(&self, _: AuthenticatedClient, _: IpAddr) -> ReplyFuture<'_, ()> {
+        Box::pin(async { Err(ApiError::refused("there are no logins")) })
+    }
+
     fn peer_liveness(&self) -> PeerLiveness {
         PeerLiveness::Unreachable
     }

@@ -10,6 +10,7 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Epoch, Instant};
 
+use crate::peer::clock_offset::peer_clock_ahead_us;
 use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::roles::switchover::GroupRole;
 
@@ -103,7 +104,11 @@ impl SessionLossMonitor {
     ) -> LossMeasurement {
         LossMeasurement {
             epoch,
-            clock_ahead_us: self.group.vrrp_handle.status().clock_ahead_us(),
+            clock_ahead_us: peer_clock_ahead_us(
+                &self.group.vrrp_handle.status(),
+                &self.cluster.state,
+                self.clock,
+            ),
             start_counters: before.unwrap_or_else(|| self.data_plane.status().counters()),
             until: self.clock.now() + LOSS_WINDOW_AFTER_TAKEOVER,
         }

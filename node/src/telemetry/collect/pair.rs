@@ -50,10 +50,7 @@ fn peer_measures(ctx: &NodeView) -> Vec<Measurement> {
         all.extend(from.map(|it| kinds::SYNC_LAG.measurement(&labels, it.pending)));
         all.extend(to.map(|it| kinds::SYNC_DELAY.measurement(&labels, it.lag.as_secs_f64())));
     }
-    let ahead_us = ctx
-        .roles
-        .first_group_status()
-        .and_then(|it| it.clock_ahead_us());
+    let ahead_us = ctx.peer_clock_ahead_us();
     all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.measurement(&named, micros_to_seconds(us))));
     all
 }

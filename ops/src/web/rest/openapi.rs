@@ -190,7 +190,7 @@ fn problem_schema() -> Value {
     })
 }
 
-/// The OpenAPI paths for login and WebSocket tickets, which have no gRPC method.
+/// The OpenAPI paths for login, logout and WebSocket tickets, which have no gRPC method.
 fn auth_paths() -> Map<String, Value> {
     let object = |properties: Value| {
         let names = properties.as_object().into_iter().flat_map(Map::keys);
@@ -204,11 +204,20 @@ fn auth_paths() -> Map<String, Value> {
         "requestBody": { "required": true, "content": { "application/json": { "schema": object(json!({ "user": text, "password": text })) } } },
         "responses": responses_object(&object(json!({ "token": text, "expires_unix_ms": number }))),
     });
+    let logout = json!({
+        "operationId": "Logout", "tags": ["access"],
+        "description": "Ends the login whose token authenticates this call, and its WebSocket sessions, on both nodes. An API key is refused. Requires no capability.",
+        "responses": responses_object(&object(json!({}))),
+    });
     let ticket = json!({
         "operationId": "Ticket", "tags": ["access"],
         "description": "Issues a single-use ticket that replaces the key on a WebSocket to this node. Requires no capability.",
         "responses": responses_object(&object(json!({ "ticket": text, "ttl_seconds": number }))),
     });
     let post = |path: &str, it: Value| (format!("{API_BASE_PATH}/{path}"), json!({ "post": it }));
-    Map::from_iter([post("login", login), post("ws/ticket", ticket)])
+    Map::from_iter([
+        post("login", login),
+        post("logout", logout),
+        post("ws/ticket", ticket),
+    ])
 }

@@ -1,7 +1,6 @@
 //! Generates the web CA's certificate, and a server certificate for each of the router's addresses.
 //!
-//! The web CA uses the key of the cluster CA, which both nodes and each backup already have, under another name.
-//! Certificate paths are built by name, so neither CA vouches for the certificates of the other.
+//! The web CA has a key of its own, which [`identity::web_authority_key_pem`] derives.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -34,7 +33,7 @@ pub(super) enum Subject {
 
 pub(super) struct Issuer {
     router: String,
-    /// Without the cluster CA's key, server certificates are self-signed.
+    /// Without the web CA's key, server certificates are self-signed.
     authority_key: Option<KeyPair>,
 }
 
@@ -170,7 +169,8 @@ mod tests {
                 now,
                 SECONDS_PER_DAY,
             );
-            let issuer = Issuer::new("west", Some(&authority.key_pem())).unwrap();
+            let web_key = identity::web_authority_key_pem(&authority.key_pem());
+            let issuer = Issuer::new("west", web_key.as_deref()).unwrap();
             let permitted = Subject::Authority(ADDRESSES.map(|it| it.parse().unwrap()).into());
             Self {
                 member_ca: authority.certificate().to_pem(),

@@ -57,7 +57,7 @@ impl CertificateStatus {
 /// Connects the HTTPS server's certificates with the rest of the node. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateChannels {
-    /// The key of the cluster CA, if this node has it.
+    /// The key of the cluster CA, if this node has it. The web CA's key is derived from it.
     pub authority_key_file: Option<PathBuf>,
     /// What the server uses; `None` while it does not run.
     pub status: watch::Sender<Option<CertificateStatus>>,
@@ -93,6 +93,9 @@ impl CertificateSelector {
             .map(files::read)
             .transpose()
             .map_err(|error| error.to_string())?;
+        let derive =
+            |it: String| identity::web_authority_key_pem(&it).ok_or("cannot read the CA key");
+        let key = key.map(derive).transpose()?;
         let issuer = Issuer::new(&settings.hub.router, key.as_deref())
             .map_err(|error| format!("cannot use the CA key: {error}"))?;
         let stored = std::fs::read(directory.join(RECORDS_FILE)).unwrap_or_default();

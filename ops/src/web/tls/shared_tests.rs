@@ -118,7 +118,8 @@ fn one_ca_covers_nodes_that_never_met_but_no_other_address_and_no_member() {
         SHARED,
         0
     ));
-    let issuer = Issuer::new("pair", Some(&cluster.key_pem())).unwrap();
+    let web_key = identity::web_authority_key_pem(&cluster.key_pem());
+    let issuer = Issuer::new("pair", web_key.as_deref()).unwrap();
     for (address, expected) in [
         ("192.0.2.1", true),
         ("192.0.2.9", false),

@@ -145,6 +145,9 @@ pub(crate) fn tls_rejection_reason(error: &(dyn Error + 'static)) -> Option<Stri
         if let Some(refused) = wrapped.and_then(|inner| inner.downcast_ref()) {
             return Some(describe_tls_error(refused));
         }
+        if wrapped.is_some_and(|inner| inner.to_string().contains(super::tls::RESTORE_MISMATCH)) {
+            return Some(super::tls::RESTORE_MISMATCH.to_owned());
+        }
         cause = error.source();
     }
     None

@@ -24,6 +24,10 @@ use crate::peers::roster::MemberListSnapshot;
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
 
+/// Why a restored member and a machine of the cluster before the restore refuse each other.
+pub(super) const RESTORE_MISMATCH: &str = "only one of the two machines was restored from the backup: \
+    stop the old one, and restore or replace it";
+
 /// This member's TLS credentials. Clones share them, so a renewal applies to all.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsContext(Arc<SharedCredentials>);
@@ -35,6 +39,8 @@ struct SharedCredentials {
     certificate_renewal_count: AtomicU64,
     /// The cluster ID, if certificates include it in their name. Externally issued ones have only the member name.
     cluster: Option<DnsLabel>,
+    /// The [`Certificate::restore_count`] that all members' certificates have.
+    restore_count: u32,
 }
 
 impl TlsContext {
@@ -48,6 +54,7 @@ impl TlsContext {
         let credentials = credentials.with_ca_key_proof(proof);
         let credentials = credentials.map_err(|source| credentials_error(files, source))?;
         let tls = Self(Arc::new(SharedCredentials {
+            restore_count: credentials.certificate().restore_count(),
             current: ArcSwap::from_pointee(credentials),
             certificate_renewal_count: AtomicU64::new(0),
             cluster: named.map(|subject| subject.cluster),
@@ -76,6 +83,11 @@ impl TlsContext {
 
     pub(crate) fn current(&self) -> Arc<Credentials> {
         self.0.current.load_full()
+    }
+
+    /// Whether the cluster was restored from a backup.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.0.restore_count > 0
     }
 
     pub(crate) fn certificate_renewal_count(&self) -> u64 {
@@ -119,9 +131,17 @@ impl TlsContext {
         let name = &member.name;
         let refused = |reason: &str| RpcFailure::Unauthenticated(format!("{name}: {reason}"));
         let leaf = chain.first().ok_or_else(|| refused("no certificate"))?;
-        let record = certificate_record_of_chain(local, chain)
+        let presented = PresentedIdentity::from_chain(chain)
             .ok_or_else(|| refused("the certificate cannot be read"))?;
-        check_certificate_in_member_list(&local.member_list.current(), member, record)?;
+        if presented.certificate.restore_count() != self.0.restore_count {
+            return Err(refused(RESTORE_MISMATCH));
+        }
+        let (view, now_unix_s) = (
+            local.member_list.current(),
+            local.clock.unix_millis() / 1_000,
+        );
+        let record = certificate_record_for_lookup(&presented, view.committed_list(), now_unix_s);
+        check_certificate_in_member_list(&view, member, record)?;
         let expected = self
             .server_name(name)
             .ok_or_else(|| refused("is not a valid certificate name"))?;
