@@ -25,7 +25,7 @@ pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod neighbors;
 mod peer_trust;
-mod peers;
+pub(crate) mod peers;
 pub(crate) mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;

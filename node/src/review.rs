@@ -3,12 +3,12 @@
 //!
 //! The review depends only on the configurations, so it gives the same result offline and on either node.
 
+mod egress;
 mod leases;
 pub(crate) mod matrix;
 mod messages;
 mod peering;
 mod sites;
-mod tunnel_bypass;
 mod tunnels;
 
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
@@ -21,6 +21,7 @@ use session::policy::transport_key;
 use types::Protocol;
 
 use crate::plan::firewall::FirewallCompiler;
+pub(crate) use egress::lease_conflicts;
 use sites::AddressPlaceholders;
 
 /// The maximum number of access changes, and of warnings, that a configuration review lists.
@@ -53,10 +54,9 @@ pub(crate) fn review_config(
         let is_ambiguous = router.is_none() && new.routers().len() > 1;
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
-        let warnings = peering::peering_warnings(&new, located)
-            .into_iter()
-            .chain(tunnel_bypass::bypass_warnings(&new, located));
-        review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
+        let problems = egress::egress_problems(&new, located).into_iter();
+        let problems = problems.chain(peering::peering_warnings(&new, located));
+        review.problems.extend(problems.take(MAX_LISTED_ITEMS));
         if let Some(old) = old.as_deref().and_then(|it| it.router(name)) {
             let exposed = tunnels::exposed_networks(old, located).into_iter();
             review

@@ -89,21 +89,21 @@ fn write_value<T: Serialize>(path: &Path, value: &T) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use forwarding::model::site_networks::SeenClientNetworks;
-
     use super::*;
+
+    type Networks = std::collections::BTreeMap<ipnet::IpNet, types::Name>;
 
     #[test]
     fn stored_networks_are_read_back_and_a_damaged_file_is_an_error() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("networks.json");
-        assert!(read_value::<SeenClientNetworks>(&path).unwrap().is_empty());
+        assert!(read_value::<Networks>(&path).unwrap().is_empty());
         let networks =
             ["192.0.2.0/24", "2001:db8:1::/64"].map(|it| (it.parse().unwrap(), "branch".into()));
-        let networks = SeenClientNetworks::from(networks);
+        let networks = Networks::from(networks);
         write_value(&path, &networks).unwrap();
-        assert_eq!(read_value::<SeenClientNetworks>(&path).unwrap(), networks);
+        assert_eq!(read_value::<Networks>(&path).unwrap(), networks);
         std::fs::write(&path, r#"{"192.0.2.0/2"#).unwrap();
-        assert!(read_value::<SeenClientNetworks>(&path).is_err());
+        assert!(read_value::<Networks>(&path).is_err());
     }
 }

@@ -39,7 +39,6 @@ use crate::replication::{latency, publish};
 use crate::roles::{GroupRoles, recorded_epoch_for};
 use crate::routing::tunnel_networks::LearnedTunnelNetworks;
 use crate::shutdown::{self, ShutdownSteps};
-use crate::state_file::StateFile;
 use crate::telemetry;
 use crate::tunnels::TunnelsHandle;
 
@@ -233,18 +232,13 @@ fn start_subsystems(
     control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
 }
 
-/// Gives the stored networks of peers and tunnels to `data_plane`, which must not forward yet.
+/// Gives the stored networks of tunnels to `data_plane`, which must not forward yet.
 fn restore_learned_networks(
     directory: &Path,
     data_plane: &forwarding::Handle,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> runtime::watch::Sender<LearnedTunnelNetworks> {
-    let clients = StateFile::restore(
-        directory.join("client-networks.json"),
-        data_plane.seen_client_networks(),
-    );
-    subsystem.spawn_actor("client networks", clock, clients);
     let (tunnel_networks, file) = LearnedTunnelNetworks::restore(directory, data_plane);
     subsystem.spawn_actor("tunnel networks", clock, file);
     tunnel_networks

@@ -241,7 +241,7 @@ impl AnalysisInput {
         prefixes.extend(policy.service_prefixes());
         let peer_routes = policy.services().filter_map(|it| it.peer_routes.as_ref());
         prefixes.extend(peer_routes.flat_map(session::policy::PeerRoutes::prefixes));
-        prefixes.extend(self.prefixes_of_encryption_checks());
+        prefixes.extend(self.prefixes_of_egress_rule());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.
         let mut public = Vec::new();

@@ -135,8 +135,9 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             .flat_map(keys)
             .map(|it| (it, it))
             .collect();
-        let encrypted = &decider.site_networks().encrypted_addresses;
-        let by_address = [&target, &mapped, encrypted].map(|it| [Some(it), None, None, None]);
+        let own = RangeSet::of_prefixes(decider.topology.own_addresses().map(Into::into));
+        let private = decider.site_networks().private.difference(&own);
+        let by_address = [&target, &mapped, &private].map(|it| [Some(it), None, None, None]);
         let services = decider.policy().services_covering(action.address);
         let served = services
             .iter()

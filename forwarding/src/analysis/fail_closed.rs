@@ -1,4 +1,4 @@
-//! The flows that are refused because they could expose the replies of an encrypted service on the WAN.
+//! The flows that are refused because they or their replies would leave by an uplink, and are private.
 
 use ipnet::IpNet;
 use session::policy::{RangeSet, ServiceMatch, address_from_key, match_values_of_protocol};
@@ -9,23 +9,16 @@ use super::classes::{EquivalentSenders, lowest_value, partition_by_prefix};
 use super::describe::subnets_in_range;
 use super::diagram::{DecisionDiagrams, Node};
 use super::reach::ReachabilityBuilder;
-use crate::model::site_networks::{PRIVATE_PREFIXES, PROVIDER_PREFIXES};
 use crate::pipeline::{ServiceAndEgress, hides_direction};
 
 impl AnalysisInput {
-    /// The prefixes, besides those of services and routes, at which the checks for encrypted services change their
-    /// result.
-    pub(super) fn prefixes_of_encryption_checks(&self) -> Vec<IpNet> {
-        let decider = self.decider();
-        if !decider.has_encrypted_services() {
-            return Vec::new();
-        }
-        let ranges = decider.site_networks().remote_addresses.ranges().iter();
-        let bounds =
-            ranges.map(|(first, last)| (address_from_key(*first), address_from_key(*last)));
-        let remote = bounds.flat_map(|(first, last)| subnets_in_range(first, last));
-        let special = PRIVATE_PREFIXES.iter().chain(PROVIDER_PREFIXES.iter());
-        remote.chain(special.copied()).collect()
+    /// The prefixes, besides those of services and routes, at which the egress rule changes its result.
+    pub(super) fn prefixes_of_egress_rule(&self) -> impl Iterator<Item = IpNet> {
+        let networks = self.decider().site_networks();
+        let sets = networks.peer_clients.iter().chain([&networks.private]);
+        sets.flat_map(RangeSet::ranges).flat_map(|(first, last)| {
+            subnets_in_range(address_from_key(*first), address_from_key(*last))
+        })
     }
 
     /// The flows that look like replies of a local server of an encrypted service.
@@ -41,7 +34,7 @@ impl AnalysisInput {
             .filter_map(|it| Some((address_from_key(lowest_value(it)?), it)));
         for (sample, sources) in sampled {
             for matched in policy.services_covering(sample) {
-                let leaf = Node::rule_leaf(0, decider.serves_encrypted(matched.service));
+                let leaf = Node::rule_leaf(0, decider.serves_encrypted(matched));
                 let (protocols, source_ports) = reply_protocols_and_ports(&matched);
                 let sets = [None, Some(&protocols), Some(sources), source_ports.as_ref()];
                 nodes.push(diagrams.diagram_for_field_sets(sets, leaf));
@@ -65,29 +58,33 @@ fn reply_protocols_and_ports(matched: &ServiceMatch<'_>) -> (RangeSet, Option<Ra
 }
 
 impl<'a> ReachabilityBuilder<'a, '_> {
-    /// Removes from `flows` those that are refused to protect the replies of an encrypted service. `key` is a sample
+    /// Removes from `flows` those that the egress rule refuses. `key` is a sample
     /// of the flows of `sender` on the path `delivery`.
-    pub(super) fn without_exposed_replies(
+    pub(super) fn without_exposed_flows(
         &mut self,
         mut flows: Node,
         sender: &EquivalentSenders<'a>,
         (key, delivery): (&FlowKey, &ServiceAndEgress<'a>),
     ) -> Node {
         let decider = self.input.decider();
+        if decider.exposes(key, delivery) {
+            return Node::NO_FLOWS;
+        }
         if self.encrypted_replies != Node::NO_FLOWS
-            && decider.sends_to_remote_client_in_clear(delivery)
+            && delivery
+                .egress
+                .is_some_and(|it| decider.exposes_peer_client(it.hop, it.destination.ip))
         {
             flows = self
                 .diagrams
                 .restrict_to_complement(flows, self.encrypted_replies);
         }
-        if decider
-            .enters_encrypted_service_from_wan((sender.interface.plan.giid, key.src.ip), delivery)
+        let private = &decider.site_networks().private;
+        if decider.replies_by_uplink(sender.interface.plan.giid, key.src.ip)
+            && sender.sources.intersects(private)
         {
-            let remote = self
-                .diagrams
-                .flows_from(&decider.site_networks().remote_addresses);
-            flows = self.diagrams.restrict_to_complement(flows, remote);
+            let exposed = self.diagrams.flows_from(private);
+            flows = self.diagrams.restrict_to_complement(flows, exposed);
         }
         flows
     }

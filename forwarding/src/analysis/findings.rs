@@ -80,7 +80,7 @@ pub enum PolicyFinding {
     NoRoute(Name),
     /// All destinations of this service are internal networks, but its route leads to an uplink.
     RoutedToUplink(Name),
-    /// This service is encrypted, and its only routes would send it to the WAN in the clear.
+    /// This service is private, and its only routes would send it to the WAN in the clear.
     EncryptedToWan(Name),
     /// A service that covers all destinations is routed by the FIB, and so lets one tenant reach the network of
     /// another.
@@ -167,7 +167,7 @@ impl<'a> ServiceFactsAndOverlaps<'a> {
         let used = self.facts_of_service(matched.service);
         used.has_inner_destination |=
             delivery.no_service_reason == Some(DropReason::InnerDestination);
-        let is_exposed = delivery.drop_reason == Some(DropReason::EncryptionRequired);
+        let is_exposed = site.decider().exposes(key, delivery);
         used.has_unencrypted_wan_route |= is_exposed;
         used.has_route |= delivery.no_service_reason.is_none()
             && !is_exposed

@@ -93,7 +93,6 @@ impl AnalysisInput {
             peers: crate::pipeline::PeerContext::UNKNOWN,
             topology: &self.topology,
             routing: &self.routing,
-            seen_client_networks: None,
         }
     }
 }

@@ -359,7 +359,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             true => Node::ALL,
             false => Node::NO_FLOWS,
         };
-        let delivered = self.without_exposed_replies(delivered, sender, (key, delivery));
+        let delivered = self.without_exposed_flows(delivered, sender, (key, delivery));
         let source_nat = self.egress_and_default_translation(sender, key, delivery);
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),

@@ -28,7 +28,6 @@ pub fn predict_session_disruption(
         topology,
         routing,
         peers: PeerContext::UNKNOWN,
-        seen_client_networks: None,
     };
     match decider.revalidate(&session.into()) {
         RevalidationResult::Ended => Some(SessionDisruption::Denied),

@@ -18,7 +18,6 @@ use crate::control::replication::ReplicationHandle;
 use crate::control::routes::RoutesHandle;
 use crate::control::sessions::SessionsHandle;
 use crate::control::status::StatusHandle;
-use crate::model::site_networks::SeenClientNetworks;
 
 /// The control interface of a running data plane. It is cheap to clone. Its methods return a narrower handle for each
 /// area, such as sessions or routes.
@@ -94,12 +93,6 @@ impl Handle {
     /// Returns a receiver that wakes at each change of the dynamic routes or of the state of next hops.
     pub fn routing_changes(&self) -> watch::Receiver<()> {
         self.0.routing_changes.subscribe()
-    }
-
-    /// The networks from which peers without prefixes have used encrypted services. The node stores them, and restores
-    /// them before it starts to forward.
-    pub fn seen_client_networks(&self) -> &watch::Sender<SeenClientNetworks> {
-        &self.0.shared.seen_client_networks
     }
 
     /// Returns the handle through which local services receive and send packets.

@@ -245,7 +245,8 @@ fn next_hop(env: &BatchEnv, target: IpAddr, egress: Option<Giid>) -> Option<Hop>
     // The source address depends on the result, so the target is used as a placeholder.
     let key = portless_key(target, target, protocol);
     let Some(giid) = egress else {
-        return env.next_hop_for_local_packet(&key);
+        let hop = env.next_hop_for_local_packet(&key);
+        return hop.filter(|it| env.check_router_egress(&key, *it, None).is_ok());
     };
     let hop = env.decider().reply_hop(env.topology.by_giid(giid)?, &key);
     hop.ok().filter(|it| it.interface == giid)

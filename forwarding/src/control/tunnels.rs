@@ -20,7 +20,6 @@ impl Handle {
             topology: &live.topology,
             routing: &routing,
             peers: PeerContext::UNKNOWN,
-            seen_client_networks: None,
         };
         Some(decider.preferred_tunnel_path(tunnel.plan, remote)?.source)
     }

@@ -29,7 +29,7 @@ pub struct Plan {
     pub fib: Arc<fib::Fib>,
     /// The SVR peers and the paths to them.
     pub svr_peers: Arc<svr::Plan>,
-    /// The extent of this site and of the peers' sites, if a service is encrypted or a tunnel exists.
+    /// The uplinks, and the private destinations that they never carry.
     pub site_networks: Arc<super::site_networks::SiteNetworks>,
     /// The hosts whose traffic is counted for `show clients`.
     pub client_scope: Arc<session::table::ClientScope>,

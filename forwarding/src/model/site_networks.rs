@@ -1,7 +1,6 @@
-//! What a router knows about the extent of its own site and of its peers' sites. It keeps the traffic of encrypted
-//! services and tunnels off the WAN.
+//! Which destinations of a router are private, and which of its interfaces lead out of the site.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
@@ -11,39 +10,26 @@ use types::{Giid, Name};
 
 /// The private address ranges of RFC 1918 and RFC 4193.
 pub static PRIVATE_PREFIXES: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
-    parse_prefixes(&["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"])
+    let texts = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
+    texts.iter().filter_map(|it| it.parse().ok()).collect()
 });
-/// The ranges of RFC 6598 and RFC 2544. The Internet does not route them, but providers use them behind an uplink.
-pub(crate) static PROVIDER_PREFIXES: LazyLock<Vec<IpNet>> =
-    LazyLock::new(|| parse_prefixes(&["100.64.0.0/10", "198.18.0.0/15"]));
 
-/// The networks from which peers have opened sessions of encrypted services, each with the peer's name.
-pub type SeenClientNetworks = BTreeMap<IpNet, Name>;
-
-/// The interfaces and addresses that are inside this router's site, on its WAN, and behind its peers. Everything is
-/// empty if no service is encrypted and no tunnel exists.
+/// The input of the egress rule. It follows from the configuration, including its disabled parts, and no lease takes an
+/// address out of it.
 #[derive(Clone, Debug, Default)]
 pub struct SiteNetworks {
-    /// The interfaces that lead to peers or to the Internet.
-    pub wan_interfaces: BTreeSet<Giid>,
-    /// The subnets and static routes of all other interfaces, and the public prefixes that share an encrypted service
-    /// with a public one of those.
-    pub local_addresses: RangeSet,
-    /// The networks of other sites: the prefixes of peers, and the inner networks of the other routers in the
-    /// configuration.
-    pub remote_addresses: RangeSet,
-    /// The addresses of the encrypted services, without their Internet-wide prefixes.
-    pub encrypted_addresses: RangeSet,
-    /// The prefixes of the configured static routes. The routes of a DHCP lease are not among them.
-    pub static_route_prefixes: BTreeSet<IpNet>,
+    /// The interfaces that lead to the Internet or to peers. A tunnel is never one.
+    pub uplinks: BTreeSet<Giid>,
+    /// The destinations that no uplink may carry: the inner networks, and those behind tunnels and peers.
+    pub private: RangeSet,
+    /// The configured subnets and static routes of the uplinks, which are exceptions from shorter private prefixes.
+    pub uplink_prefixes: BTreeSet<IpNet>,
+    /// The service-routes with `direct true`.
+    pub direct_routes: BTreeSet<Name>,
     /// The prefixes that the configuration routes through tunnels, each with its next hops of all distances.
     pub tunnel_routes: fib::Fib,
-    /// The interfaces with a static or leased default route.
-    pub default_route_interfaces: BTreeSet<Giid>,
-    /// The peers that may claim any source address. The router remembers the networks of their clients.
-    pub peers_without_prefixes: BTreeSet<Name>,
-    /// The members of `peers_without_prefixes` about whose networks the configuration says nothing at all.
-    pub peers_with_unknown_networks: BTreeSet<Name>,
+    /// The addresses from which peers may use the site's encrypted services; `None` on a router without peers.
+    pub peer_clients: Option<RangeSet>,
 }
 
 /// Whether `prefix` stands for the Internet rather than for a site: it is public, and shorter than any allocation.
@@ -53,28 +39,9 @@ pub fn is_internet_wide(prefix: IpNet) -> bool {
         && !PRIVATE_PREFIXES.iter().any(|it| it.contains(&prefix))
 }
 
-/// Whether `address` is in a range of RFC 1918 or RFC 4193.
-pub(crate) fn is_private(address: IpAddr) -> bool {
-    PRIVATE_PREFIXES.iter().any(|it| it.contains(&address))
-}
-
-/// Whether `address` may belong to a host on the Internet.
-pub fn is_public(address: IpAddr) -> bool {
-    !is_private(address) && !PROVIDER_PREFIXES.iter().any(|it| it.contains(&address))
-}
-
-/// The /24 or /64 under which the router remembers `client`.
-pub(crate) fn client_network_of(client: IpAddr) -> IpNet {
-    prefix_containing(client, if client.is_ipv4() { 24 } else { 64 })
-}
-
 /// The prefix of `length` bits that contains `address`.
 pub(crate) fn prefix_containing(address: IpAddr, length: u8) -> IpNet {
     IpNet::new(address, length).map_or(IpNet::V4(Ipv4Net::default()), |it| it.trunc())
-}
-
-fn parse_prefixes(texts: &[&str]) -> Vec<IpNet> {
-    texts.iter().filter_map(|it| it.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -94,24 +61,5 @@ mod tests {
                 .into_iter()
                 .any(is_wide)
         );
-    }
-
-    #[test]
-    fn private_and_provider_addresses_are_not_public() {
-        let check = |text: &str| is_public(text.parse().unwrap());
-        assert!(
-            ["203.0.113.9", "172.32.0.1", "2001:db8::9"]
-                .into_iter()
-                .all(check)
-        );
-        let others = [
-            "10.1.1.1",
-            "172.31.0.1",
-            "192.168.0.1",
-            "fd00::1",
-            "100.64.0.1",
-            "198.19.0.1",
-        ];
-        assert!(!others.into_iter().any(check));
     }
 }

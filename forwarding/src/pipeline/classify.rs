@@ -86,8 +86,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.check_session_limits(key)?;
-            let is_encrypted = self.is_encrypted_service(verdict.service);
-            self.setup_peer_session(interface, key, preference, is_encrypted)?
+            self.setup_peer_session(interface, key, preference, verdict.service)?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) && !self.may_peer_restore_session_of(packet)
             {
@@ -172,7 +171,6 @@ impl<O: Outbox> Pipeline<'_, O> {
             (Ok(slot), _) => {
                 let session = self.state.table.get(slot);
                 self.env.log_session_start(session, verdict);
-                self.env.remember_client_network(session, self.out);
                 self.env.counters.sessions_opened.add(1);
                 self.record_session_setup_outcome(protocol, true);
             }
@@ -308,7 +306,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Payload::IcmpError(error) = ip.payload
             && env
                 .decider()
-                .exposes_quoted_packet(&error.quoted.key, path.hops.forward)
+                .exposes_reply(&error.quoted.key.reversed(), path.hops.forward)
         {
             return Err(DropReason::EncryptionRequired);
         }

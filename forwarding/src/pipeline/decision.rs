@@ -3,13 +3,11 @@
 //! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
 //! The order is tenant, redirect, destination NAT rule or service, route, firewall rules, access policy, return path and
 //! source NAT.
-//! `fail_closed.rs` refuses the routes that would expose an encrypted service, and `tunnel_routes.rs` those that would
-//! bypass a tunnel.
+//! `fail_closed.rs` then refuses the paths that would send private traffic to an uplink.
 
 use std::net::IpAddr;
 
 use fib::{Origin, Target};
-use runtime::watch;
 use session::policy::{
     Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal,
     SourceNatAddress,
@@ -18,11 +16,9 @@ use session::table::{Hops, relay_hop};
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
-use super::fail_closed::hides_direction;
 use super::peer_choice::PeerContext;
 use crate::model::plan::{Interface, OwnAddress, Topology};
 use crate::model::routing::Routing;
-use crate::model::site_networks::SeenClientNetworks;
 use crate::state::env::BatchEnv;
 
 #[derive(Clone, Copy)]
@@ -30,8 +26,6 @@ pub(crate) struct ForwardingDecider<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) routing: &'a Routing,
     pub(crate) peers: PeerContext<'a>,
-    /// The client networks that the running node remembers; `None` in the analysis of a configuration.
-    pub(crate) seen_client_networks: Option<&'a watch::Sender<SeenClientNetworks>>,
 }
 
 /// The forward path that an existing session uses now. When the session is routed again, load sharing prefers this
@@ -108,7 +102,6 @@ impl BatchEnv {
             topology: &self.topology,
             routing: &self.routing,
             peers: PeerContext::new(&self.svr_peers),
-            seen_client_networks: Some(&self.shared.seen_client_networks),
         }
     }
 }
@@ -183,7 +176,9 @@ impl<'a> ForwardingDecider<'a> {
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
         let verdict = self.authorize(interface.plan.giid, key, delivery, current)?;
-        self.check_remote_client_uses_peer(interface.plan.giid, key, delivery)?;
+        if self.exposes_replies_to(interface.plan.giid, key.src.ip) {
+            return Err(DropReason::EncryptionRequired.into());
+        }
         Ok(SessionDecision {
             verdict,
             service_route: delivery.egress.and_then(|it| it.service_route_name),
@@ -200,9 +195,13 @@ impl<'a> ForwardingDecider<'a> {
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Result<(AllowVerdict<'a>, ServiceAndEgress<'a>), Refusal<'a>> {
-        let delivery = self.select_service_and_egress(from, key, current);
-        let delivery = self.without_exposure_of_peer_flow(delivery, key, current);
+        let mut delivery = self.select_service_and_egress(from, key, current);
+        // An existing session waits for a route instead of ending.
+        if current.is_some() && self.exposes(key, &delivery) {
+            delivery.egress = None;
+        }
         let verdict = self.authorize(from.interface, key, &delivery, current)?;
+        self.check_peers_client_is_known(key, &delivery)?;
         // Peers agree on a session by its service, so a rule alone cannot open one.
         let matched = delivery
             .classification
@@ -210,22 +209,6 @@ impl<'a> ForwardingDecider<'a> {
             .ok_or(DropReason::NoService)?;
         let service = &matched.service.name;
         Ok((AllowVerdict { service, ..verdict }, delivery))
-    }
-
-    /// Refuses the `delivery` of a peer's flow `key` if it would leave on the WAN in the clear. An existing session,
-    /// which has a `current` path, waits for a route instead.
-    fn without_exposure_of_peer_flow(
-        self,
-        mut delivery: ServiceAndEgress<'a>,
-        key: &FlowKey,
-        current: Option<CurrentPath>,
-    ) -> ServiceAndEgress<'a> {
-        let refusal = Some(DropReason::EncryptionRequired);
-        if delivery.drop_reason == refusal || self.exposes_decrypted_flow(&delivery, key.dst.ip) {
-            delivery.egress = None;
-            delivery.drop_reason = refusal.filter(|_| current.is_none());
-        }
-        delivery
     }
 
     /// Applies the firewall rules to a packet for the router itself, and returns the rule that allows it. Without a
@@ -279,14 +262,13 @@ impl<'a> ForwardingDecider<'a> {
     ) -> ServiceAndEgress<'a> {
         let classified = self.key_for_service_match(key);
         let selection = self.policy().classify_flow(from, &classified);
-        let selection =
-            self.choose_between_peer_and_local(selection, (from.interface, key), current);
+        let selection = self.choose_between_peer_and_local(selection, key, current);
         let egress = self.choose_egress(selection, &classified, current);
         self.service_with_checked_egress(selection, key, egress)
     }
 
-    /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB, the 1:1 NAT
-    /// mappings and the encryption of its service.
+    /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
+    /// mappings.
     pub(crate) fn service_with_checked_egress(
         self,
         classification: Classification<'a>,
@@ -311,6 +293,8 @@ impl<'a> ForwardingDecider<'a> {
         }
         if delivery.no_service_reason.is_some() {
             delivery.egress = self.best_fib_egress(&classified);
+        } else if let Some(tunnel) = self.tunnel_in_place_of_uplink(&delivery, &classified) {
+            delivery.egress = Some(tunnel);
         }
         if let Some((inner, _)) = mapped {
             delivery.no_service_reason = delivery.no_service_reason.map(|_| DropReason::NoService);
@@ -319,12 +303,6 @@ impl<'a> ForwardingDecider<'a> {
             {
                 delivery.drop_reason = Some(DropReason::NoService);
             }
-        }
-        if self.exposes_encrypted_service(&delivery, classified.dst.ip) {
-            let reason = delivery
-                .drop_reason
-                .unwrap_or(DropReason::EncryptionRequired);
-            delivery.drop_reason = Some(reason);
         }
         delivery
     }
@@ -395,9 +373,7 @@ impl<'a> ForwardingDecider<'a> {
         let (policy, no_service) = (self.policy(), delivery.no_service_reason);
         let verdict =
             policy.authorize(delivery.classification, (&flow, key.dst.port), no_service)?;
-        if hides_direction(key.protocol) && self.exposes_reply(key, delivery) {
-            return Err(DropReason::EncryptionRequired.into());
-        }
+        self.check_egress(key, delivery)?;
         let refusal = delivery.drop_reason.map(Refusal::from);
         refusal.map_or(Ok(verdict), Err)
     }

@@ -120,10 +120,7 @@ impl<'a> ForwardingDecider<'a> {
             dst: egress.destination,
             ..*key
         };
-        let mut delivery = self.service_with_checked_egress(selection, &translated, Some(egress));
-        if self.exposes_translated_flow(key, egress) {
-            delivery.drop_reason = Some(DropReason::EncryptionRequired);
-        }
+        let delivery = self.service_with_checked_egress(selection, &translated, Some(egress));
         (delivery.no_service_reason.is_none() && delivery.egress.is_some()).then_some(delivery)
     }
 
@@ -134,7 +131,6 @@ impl<'a> ForwardingDecider<'a> {
         key: &FlowKey,
         egress: Option<Egress<'a>>,
     ) -> ServiceAndEgress<'a> {
-        let is_exposed = egress.is_some_and(|it| self.exposes_translated_flow(key, it));
         ServiceAndEgress {
             classification: Classification {
                 tenant: self.policy().tenant(from, key.src.ip),
@@ -142,7 +138,7 @@ impl<'a> ForwardingDecider<'a> {
             },
             egress,
             no_service_reason: Some(DropReason::NoService),
-            drop_reason: is_exposed.then_some(DropReason::EncryptionRequired),
+            drop_reason: None,
         }
     }
 }

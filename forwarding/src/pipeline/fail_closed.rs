@@ -1,31 +1,40 @@
-//! Keeps the traffic of encrypted services from crossing the WAN in the clear.
+//! The egress rule: private traffic never leaves by an uplink in the clear.
 //!
-//! A packet without a session may be part of such a service in two ways. Its destination selects the service, or its
-//! source does and it is a server's reply whose session is lost. `decision.rs` applies both checks.
+//! The plan says which destinations are private, and `tunnel_routes.rs` adds those that were learned through a tunnel.
+//! [`ForwardingDecider::check_egress`] applies the rule to transit flows, and [`BatchEnv::check_router_egress`] to the
+//! router's own.
 
 use std::net::IpAddr;
 
-use fib::Origin;
-use ipnet::IpNet;
 use session::policy::{
-    Classification, Egress, RangeSet, Service, ServiceMatch, address_key, is_redirect_service,
+    Classification, Egress, ServiceMatch, ServiceRoute, address_key, is_redirect_service,
 };
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
-use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
+use types::{DropReason, Endpoint, FlowKey, Giid, Hop, Name, Protocol};
 use wire::Payload;
 
 use super::decision::{ForwardingDecider, ServiceAndEgress};
-use super::punt::{DHCP_CLIENT_PORT, DHCP_SERVER_PORT};
+use super::tunnel_routes::has_hop_on;
 use super::{Packet, Pipeline};
-use crate::model::site_networks::{
-    SiteNetworks, client_network_of, is_internet_wide, is_private, is_public, prefix_containing,
-};
+use crate::model::site_networks::{SiteNetworks, is_internet_wide, prefix_containing};
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
+use crate::state::punt::PuntService;
 
 /// Whether the first packet of a flow of `protocol` looks the same as a reply.
 pub(crate) fn hides_direction(protocol: Protocol) -> bool {
     protocol != Protocol::TCP && !protocol.is_icmp()
+}
+
+fn refuse_if(is_exposed: bool) -> Result<(), DropReason> {
+    (!is_exposed)
+        .then_some(())
+        .ok_or(DropReason::EncryptionRequired)
+}
+
+fn has_next_hop_on(route: &ServiceRoute, is_wanted: impl Fn(Giid) -> bool) -> bool {
+    let mut hops = route.next_hops.iter().flatten();
+    hops.any(|it| is_wanted(it.interface))
 }
 
 impl<'a> ForwardingDecider<'a> {
@@ -33,317 +42,273 @@ impl<'a> ForwardingDecider<'a> {
         &self.topology.plan.site_networks
     }
 
+    /// Whether `interface` leads to the Internet or to peers, unlike a LAN, a private line or a tunnel.
+    pub(super) fn is_internet_uplink(self, interface: Giid) -> bool {
+        self.site_networks().uplinks.contains(&interface)
+    }
+
+    /// Whether `address` is in an inner network, or in one behind a tunnel or a peer.
+    pub(super) fn is_private(self, address: IpAddr) -> bool {
+        self.site_networks().private.contains(address_key(address))
+            || self
+                .tunnel_route(address)
+                .is_some_and(|it| !is_internet_wide(it.prefix))
+    }
+
+    /// Whether `hop` takes packets for `destination` out of the site in the clear: by an uplink, or by a default route.
+    fn leaves_site(self, hop: Hop, destination: IpAddr) -> bool {
+        self.is_internet_uplink(hop.interface)
+            || !self.is_tunnel(hop.interface)
+                && self.lookup_route(destination).is_some_and(|route| {
+                    route.prefix.prefix_len() == 0 && has_hop_on(route, |it| it == hop.interface)
+                })
+    }
+
+    /// Refuses the flow `key` if `delivery` breaks the egress rule.
+    pub(super) fn check_egress(
+        self,
+        key: &FlowKey,
+        delivery: &ServiceAndEgress<'_>,
+    ) -> Result<(), DropReason> {
+        let may_be_reply = hides_direction(key.protocol);
+        refuse_if(self.exposes(key, delivery) || may_be_reply && self.delivers_reply(key, delivery))
+    }
+
+    /// Whether `delivery` takes the flow `key` out of the site, although its destination is private before or after NAT,
+    /// or the flow belongs to a tunnel or a peer.
+    pub(crate) fn exposes(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
+        delivery.egress.is_some_and(
+            |Egress {
+                 hop, destination, ..
+             }| {
+                let is_addressed_privately = || {
+                    let addressed = self.key_for_service_match(key).dst.ip;
+                    self.is_private(addressed) && !self.topology.is_router_address(addressed)
+                };
+                let mut selection = delivery.classification;
+                selection.service = selection
+                    .service
+                    .filter(|_| delivery.no_service_reason.is_none());
+                let is_private = self.is_private(destination.ip)
+                    || destination.ip != key.dst.ip && is_addressed_privately();
+                is_private && self.leaves_site(hop, destination.ip)
+                    || self.bypasses_encryption(hop, selection, destination.ip)
+            },
+        )
+    }
+
+    /// Whether `hop` is on an uplink that replaces a default route through a tunnel, or a preferred tunnel or encrypted
+    /// peer of the service, although the configuration does not ask for that.
+    fn bypasses_encryption(
+        self,
+        hop: Hop,
+        selection: Classification<'_>,
+        destination: IpAddr,
+    ) -> bool {
+        if !self.topology.has_tunnels && !self.has_encrypted_services()
+            || !self.is_internet_uplink(hop.interface)
+        {
+            return false;
+        }
+        let is_routed_into_tunnel = self.tunnel_route(destination).is_some();
+        let Some(matched) = selection.service else {
+            return is_routed_into_tunnel;
+        };
+        let (networks, service) = (self.site_networks(), matched.service);
+        let routes = match &service.route {
+            ServiceRouting::ServiceRoutes(set) => Some(set.for_tenant(selection.tenant)),
+            ServiceRouting::Fib | ServiceRouting::SvrPeers(_) => None,
+        };
+        let mut routes = routes.into_iter().flatten();
+        let own = routes
+            .clone()
+            .filter(|route| has_next_hop_on(route, |it| it == hop.interface));
+        let own = own.min_by_key(|it| it.priority);
+        let is_exception = match own {
+            Some(route) => networks.direct_routes.contains(&route.name),
+            None => self
+                .lookup_route(destination)
+                .is_some_and(|it| networks.uplink_prefixes.contains(&it.prefix)),
+        };
+        let prefers_tunnel = routes.any(|route| {
+            own.is_none_or(|own| route.priority <= own.priority)
+                && has_next_hop_on(route, |it| self.is_tunnel(it))
+        });
+        let prefers_peer = service.peer_routes.as_ref().is_some_and(|peers| {
+            peers.order.peer_priority <= own.map_or(peers.order.fib_priority, |it| it.priority)
+                && peers.lookup(destination).is_some()
+                && self.is_service_encrypted(&service.name)
+        });
+        let is_split = own.is_some_and(|route| {
+            !route.tenants.is_empty()
+                || matched.transport.is_some()
+                || !is_internet_wide(prefix_containing(destination, matched.prefix_len))
+        });
+        !is_exception && (prefers_tunnel || prefers_peer || is_routed_into_tunnel && !is_split)
+    }
+
+    /// The tunnel that carries the flow `key`, if the egress rule forbids the uplink that its service has chosen.
+    pub(super) fn tunnel_in_place_of_uplink(
+        self,
+        delivery: &ServiceAndEgress<'a>,
+        key: &FlowKey,
+    ) -> Option<Egress<'a>> {
+        let egress = delivery.egress.filter(|it| it.destination == key.dst)?;
+        self.tunnel_replacing(egress.hop, delivery.classification, key)
+    }
+
+    /// The tunnel of the service or of the FIB for the flow `key`, if `hop` would bypass it.
+    pub(super) fn tunnel_replacing(
+        self,
+        hop: Hop,
+        selection: Classification<'a>,
+        key: &FlowKey,
+    ) -> Option<Egress<'a>> {
+        let all = self
+            .bypasses_encryption(hop, selection, key.dst.ip)
+            .then(|| self.all_possible_egresses(selection, key))?;
+        let all = all.into_iter().chain(self.best_fib_egress(key));
+        all.filter(|it| self.is_tunnel(it.hop.interface))
+            .min_by_key(|it| !it.has_no_known_failure)
+    }
+
+    /// Whether the replies to a flow from `source` that arrives on `ingress` leave by an uplink.
+    pub(crate) fn replies_by_uplink(self, ingress: Giid, source: IpAddr) -> bool {
+        self.is_internet_uplink(ingress)
+            && self
+                .lookup_route(source)
+                .is_none_or(|route| has_hop_on(route, |it| self.is_internet_uplink(it)))
+    }
+
+    /// Whether a session from `source` on `ingress` would carry replies to a private address in the clear.
+    pub(super) fn exposes_replies_to(self, ingress: Giid, source: IpAddr) -> bool {
+        self.is_internet_uplink(ingress)
+            && self.is_private(source)
+            && self.replies_by_uplink(ingress, source)
+    }
+
     pub(crate) fn has_encrypted_services(self) -> bool {
         let plan = &self.topology.plan.svr_peers;
         !plan.encryption_secrets_by_service.is_empty()
+            || !plan.key_pair_services.is_empty()
+            || !plan.tunnelled_services.is_empty()
     }
 
-    pub(crate) fn is_service_encrypted(self, service: &Name) -> bool {
+    fn is_service_encrypted(self, service: &Name) -> bool {
         let plan = &self.topology.plan.svr_peers;
         plan.encryption_secrets_by_service.contains_key(service)
+            || plan.key_pair_services.contains(service)
+            || plan.tunnelled_services.contains(service)
     }
 
-    /// Whether `service` is encrypted, and this router passes some of its sessions to the servers.
-    pub(crate) fn serves_encrypted(self, service: &Service) -> bool {
-        let is_local = match &service.route {
+    /// Whether `matched` names servers of an encrypted service, to which this router passes sessions.
+    pub(crate) fn serves_encrypted(self, matched: ServiceMatch<'_>) -> bool {
+        let is_local = match &matched.service.route {
             ServiceRouting::Fib => true,
-            ServiceRouting::ServiceRoutes(set) => !set.routes.is_empty(),
+            ServiceRouting::ServiceRoutes(set) => !set.routes.is_empty() && !set.has_nat_target(),
             ServiceRouting::SvrPeers(_) => false,
         };
-        is_local && self.is_service_encrypted(&service.name)
+        is_local && matched.prefix_len > 0 && self.is_service_encrypted(&matched.service.name)
     }
 
-    /// Whether `delivery` would send a flow of an encrypted service to the WAN, although the configuration does not ask
-    /// for that. `destination` is the address that selected the service.
-    pub(super) fn exposes_encrypted_service(
-        self,
-        delivery: &ServiceAndEgress<'_>,
-        destination: IpAddr,
-    ) -> bool {
-        let matched = delivery.classification.service;
-        matched.is_some_and(|it| self.is_service_encrypted(&it.service.name))
-            && self.is_unintended_wan_egress(delivery, destination)
-    }
-
-    /// Like [`Self::exposes_encrypted_service`], for a session of a peer. The peer may have encrypted it under a wider
-    /// service than the one that matches here.
-    pub(super) fn exposes_decrypted_flow(
-        self,
-        delivery: &ServiceAndEgress<'_>,
-        destination: IpAddr,
-    ) -> bool {
-        let encrypted = &self.site_networks().encrypted_addresses;
-        encrypted.contains(address_key(destination))
-            && self.is_unintended_wan_egress(delivery, destination)
-    }
-
-    /// Whether a `destination-nat` rule would send the flow `key` to the WAN over `egress`, although its old or new
-    /// destination is an address of an encrypted service.
-    pub(super) fn exposes_translated_flow(self, key: &FlowKey, egress: Egress<'_>) -> bool {
-        let (encrypted, target) = (
-            &self.site_networks().encrypted_addresses,
-            egress.destination.ip,
-        );
-        let is_encrypted = |address| encrypted.contains(address_key(address));
-        (is_encrypted(key.dst.ip) || is_encrypted(target)) && self.leaves_site(egress.hop, target)
-    }
-
-    fn is_unintended_wan_egress(
-        self,
-        delivery: &ServiceAndEgress<'_>,
-        destination: IpAddr,
-    ) -> bool {
-        let Classification { tenant, service } = delivery.classification;
-        service
-            .zip(delivery.egress)
-            .is_some_and(|(matched, egress)| {
-                egress.destination.ip == destination
-                    && self.leaves_site(egress.hop, destination)
-                    && !self.is_meant_for_wan((matched, tenant), egress.hop, destination)
-            })
-    }
-
-    /// Whether the configuration places `destination`, an address of the service `matched`, beyond the WAN hop `hop`.
-    fn is_meant_for_wan(
-        self,
-        (matched, tenant): (ServiceMatch<'_>, Option<&Name>),
-        hop: Hop,
-        destination: IpAddr,
-    ) -> bool {
-        let (networks, service) = (self.site_networks(), matched.service);
-        let next_hop_priority = priority_of_next_hop(service, tenant, hop.interface);
-        let prefers_peer = service.peer_routes.as_ref().is_some_and(|peers| {
-            peers.lookup(destination).is_some()
-                && peers.order.peer_priority
-                    <= next_hop_priority.unwrap_or(peers.order.fib_priority)
-        });
-        if prefers_peer
-            || matches!(service.route, ServiceRouting::SvrPeers(_))
-            || networks.remote_addresses.contains(address_key(destination))
-        {
-            return false;
-        }
-        let prefix = prefix_containing(destination, matched.prefix_len);
-        if next_hop_priority.is_some() || self.has_static_route_within(prefix, destination) {
-            return true;
-        }
-        if is_internet_wide(prefix) {
-            return !is_private(destination);
-        }
-        let egress = self.topology.by_giid(hop.interface);
-        is_public(destination)
-            && service.allows_source_nat
-            && egress.is_some_and(|it| self.topology.has_source_nat(it))
-            && !networks
-                .local_addresses
-                .intersects(&RangeSet::of_prefixes([prefix]))
-    }
-
-    /// Whether the route to `destination` is a configured static one that is no wider than `prefix`, and no default
-    /// route. A wider route would also catch the traffic of a withdrawn one.
-    fn has_static_route_within(self, prefix: IpNet, destination: IpAddr) -> bool {
-        self.lookup_route(destination).is_some_and(|route| {
-            route.path.origin() == Origin::Static
-                && route.prefix.prefix_len() >= prefix.prefix_len().max(1)
-                && self
-                    .site_networks()
-                    .static_route_prefixes
-                    .contains(&route.prefix)
-        })
-    }
-
-    /// Whether packets to `destination` leave the site through `hop`. A host on the link itself is the end of the way.
-    fn leaves_site(self, hop: Hop, destination: IpAddr) -> bool {
-        let route = self.lookup_route(destination);
-        if hop.neighbor == destination
-            && self.is_in_connected_subnet(destination)
-            && !self.is_other_sites_address_on_wan(hop.interface, destination)
-        {
-            return false;
-        }
-        // An inner interface can have source NAT too. Its networks have routes of their own.
-        let is_unrouted = route.is_none_or(|it| it.prefix.prefix_len() == 0);
-        self.site_networks().wan_interfaces.contains(&hop.interface)
-            || self.is_multi_wan(hop.interface)
-            || is_unrouted && hop.neighbor != destination && self.is_uplink(hop.interface)
-    }
-
-    /// Whether `address`, which is in a subnet of `interface`, is an encrypted service's address at another site. A DHCP
-    /// lease can put any subnet on the WAN.
-    pub(super) fn is_other_sites_address_on_wan(self, interface: Giid, address: IpAddr) -> bool {
-        let networks = self.site_networks();
-        networks.wan_interfaces.contains(&interface)
-            && networks.remote_addresses.contains(address_key(address))
-            && networks.encrypted_addresses.contains(address_key(address))
-    }
-
-    fn is_in_connected_subnet(self, address: IpAddr) -> bool {
-        let route = self.lookup_route(address);
-        route.is_some_and(|it| it.path.origin() == Origin::Connected)
-    }
-
-    /// The service that a flow to the destination of `key` selects.
-    fn service_of(self, key: &FlowKey) -> Option<ServiceMatch<'a>> {
+    /// The service that the router's own flow `key` selects. A service that redirects some ports does not apply.
+    pub(super) fn classify_router_flow(self, key: &FlowKey) -> Classification<'a> {
         let from_router = PolicyIngress {
             interface: Giid::LOCALLY_ORIGINATED,
             tenant: None,
         };
-        self.policy().classify_flow(&from_router, key).service
+        let selection = self.policy().classify_flow(&from_router, key);
+        if selection
+            .service
+            .is_none_or(|it| !it.service.is_port_forward())
+        {
+            return selection;
+        }
+        let dst = Endpoint::new(key.dst.ip, 0);
+        self.policy()
+            .classify_flow(&from_router, &FlowKey { dst, ..*key })
     }
 
     /// Whether the source address and port of `key` are those of a local server of an encrypted service.
     pub(super) fn is_from_encrypted_server(self, key: &FlowKey) -> bool {
-        self.has_encrypted_services()
-            && self
-                .service_of(&key.reversed())
-                .is_some_and(|it| self.serves_encrypted(it.service))
+        let service = || self.classify_router_flow(&key.reversed()).service;
+        self.has_encrypted_services() && service().is_some_and(|it| self.serves_encrypted(it))
     }
 
-    /// Whether `delivery` would send to the WAN what may be a server's reply to a remote client of an encrypted service.
-    pub(super) fn exposes_reply(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
-        self.is_from_encrypted_server(key) && self.sends_to_remote_client_in_clear(delivery)
+    /// Whether `hop` leaves the site for an `address` that a peer's client may have.
+    pub(crate) fn exposes_peer_client(self, hop: Hop, address: IpAddr) -> bool {
+        let clients = self.site_networks().peer_clients.as_ref();
+        clients.is_some_and(|it| it.contains(address_key(address)))
+            && self.leaves_site(hop, address)
     }
 
-    /// Whether `delivery` leaves the site, for an address that a peer's client may have.
-    pub(crate) fn sends_to_remote_client_in_clear(self, delivery: &ServiceAndEgress<'_>) -> bool {
-        delivery.egress.is_some_and(|egress| {
-            let client = egress.destination.ip;
-            self.goes_to_wan_or_internet(delivery) && self.may_be_remote_client(client)
-        })
+    /// Whether the flow `key` may be a server's reply to a peer's client whose session is lost, and `hop` leaves the site.
+    pub(super) fn exposes_reply(self, key: &FlowKey, hop: Hop) -> bool {
+        self.exposes_peer_client(hop, key.dst.ip) && self.is_from_encrypted_server(key)
     }
 
-    /// Whether `delivery` leaves the site, or is routed like traffic for the Internet.
-    fn goes_to_wan_or_internet(self, delivery: &ServiceAndEgress<'_>) -> bool {
-        delivery.egress.is_some_and(|egress| {
-            let (destination, matched) = (egress.destination.ip, delivery.classification.service);
-            let route = self.lookup_route(destination);
-            self.leaves_site(egress.hop, destination)
-                || route.is_none_or(|it| it.prefix.prefix_len() == 0)
-                    && matched.is_none_or(|it| it.prefix_len == 0)
-        })
+    fn delivers_reply(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
+        delivery.egress.is_some_and(
+            |Egress {
+                 hop,
+                 destination: dst,
+                 ..
+             }| { self.exposes_reply(&FlowKey { dst, ..*key }, hop) },
+        )
     }
 
-    fn may_be_remote_client(self, address: IpAddr) -> bool {
-        let networks = self.site_networks();
-        let is_unrouted = || {
-            let route = self.lookup_route(address);
-            route.is_none_or(|it| it.prefix.prefix_len() == 0)
-        };
-        let was_seen = || {
-            let seen = self.seen_client_networks.map(runtime::watch::Sender::get);
-            seen.is_some_and(|seen| {
-                let peer = seen.get(&client_network_of(address));
-                peer.is_some_and(|it| networks.peers_without_prefixes.contains(it))
-            })
-        };
-        networks.remote_addresses.contains(address_key(address))
-            || !networks.peers_with_unknown_networks.is_empty()
-                && is_private(address)
-                && is_unrouted()
-            || !networks.peers_without_prefixes.is_empty() && was_seen()
-    }
-
-    /// Whether a flow from `source` that arrives on `ingress` has crossed the WAN in the clear to an encrypted service,
-    /// if that source belongs to another site. The server's replies would return in the clear.
-    pub(crate) fn enters_encrypted_service_from_wan(
+    /// Refuses a peer's flow `key` to an encrypted server, if the router could not recognize the replies without their
+    /// session.
+    pub(super) fn check_peers_client_is_known(
         self,
-        (ingress, source): (Giid, IpAddr),
-        delivery: &ServiceAndEgress<'_>,
-    ) -> bool {
-        self.site_networks().wan_interfaces.contains(&ingress)
-            && delivery
-                .service()
-                .is_some_and(|it| self.is_service_encrypted(&it.name) && !it.is_port_forward())
-            && !self.is_in_connected_subnet(source)
-    }
-
-    /// Refuses the flow `key` of another site if it has reached an encrypted service without passing its peer router.
-    pub(super) fn check_remote_client_uses_peer(
-        self,
-        ingress: Giid,
         key: &FlowKey,
         delivery: &ServiceAndEgress<'_>,
     ) -> Result<(), DropReason> {
-        let (remote, source) = (&self.site_networks().remote_addresses, key.src.ip);
-        if remote.contains(address_key(source))
-            && self.enters_encrypted_service_from_wan((ingress, source), delivery)
-        {
-            return Err(DropReason::EncryptionRequired);
-        }
-        Ok(())
+        let (clients, matched) = (
+            &self.site_networks().peer_clients,
+            delivery.classification.service,
+        );
+        let is_unknown = self.peers.has_origin()
+            && clients
+                .as_ref()
+                .is_some_and(|it| !it.contains(address_key(key.src.ip)))
+            && matched.is_some_and(|it| self.serves_encrypted(it))
+            && !delivery.goes_to_svr_peer();
+        (!is_unknown)
+            .then_some(())
+            .ok_or(DropReason::PeerClaimDenied)
     }
-
-    /// Whether an ICMP error that leaves through `hop` would quote a packet of an encrypted service on the WAN. `quoted`
-    /// is the flow of that packet.
-    pub(super) fn exposes_quoted_packet(self, quoted: &FlowKey, hop: Hop) -> bool {
-        let is_encrypted = |key: &FlowKey| {
-            let matched = self.service_of(key);
-            matched.is_some_and(|it| self.is_service_encrypted(&it.service.name))
-        };
-        self.has_encrypted_services()
-            && self.leaves_site(hop, quoted.src.ip)
-            && (is_encrypted(quoted) || is_encrypted(&quoted.reversed()))
-    }
-
-    /// Whether the router's own flow `key` would reach an encrypted service through the WAN hop `hop`. Its flows use no
-    /// peers, so it keeps its own way to the Internet.
-    fn exposes_router_flow(self, key: &FlowKey, hop: Hop) -> bool {
-        let destination = key.dst.ip;
-        let is_exposed = |matched: ServiceMatch<'_>| {
-            self.is_service_encrypted(&matched.service.name)
-                && !is_internet_wide(prefix_containing(destination, matched.prefix_len))
-                && self.leaves_site(hop, destination)
-                && !self.is_meant_for_wan((matched, None), hop, destination)
-        };
-        self.has_encrypted_services() && self.service_of(key).is_some_and(is_exposed)
-    }
-}
-
-/// The best priority of the routes of `service` that give `tenant` a next hop on `interface`.
-fn priority_of_next_hop(service: &Service, tenant: Option<&Name>, interface: Giid) -> Option<u32> {
-    let ServiceRouting::ServiceRoutes(set) = &service.route else {
-        return None;
-    };
-    let routes = set.for_tenant(tenant);
-    let routes = routes.filter(|it| {
-        it.next_hops
-            .iter()
-            .flatten()
-            .any(|it| it.interface == interface)
-    });
-    routes.map(|it| it.priority).min()
 }
 
 impl BatchEnv {
-    /// Refuses the router's own flow `key` if it would reach an encrypted service through `hop` in the clear. The DHCP
-    /// server and the resolvers of a lease belong to the provider, whatever their addresses.
-    pub(super) fn check_router_flow_stays_private(
+    /// Refuses the flow `key` of the router's local `service` if `hop` breaks the egress rule.
+    ///
+    /// Only the DNS forwarder, which sends the hosts' queries, is bound to a default route through a tunnel. The tunnel
+    /// may need the other services to resolve its peer's name.
+    pub(crate) fn check_router_egress(
         &self,
         key: &FlowKey,
         hop: Hop,
+        service: Option<PuntService>,
     ) -> Result<(), DropReason> {
-        if self.decider().exposes_router_flow(key, hop)
-            && (key.protocol, key.src.port) != (Protocol::UDP, DHCP_CLIENT_PORT)
-            && self.uplinks_of_resolver(key).next().is_none()
-        {
-            return Err(DropReason::EncryptionRequired);
-        }
-        Ok(())
-    }
-
-    /// Like [`Self::check_router_flow_stays_private`], for a packet that a local service sends without a session. A
-    /// reply from the address of the WAN interface itself passes, because its request has arrived there.
-    pub(super) fn check_local_packet_stays_private(
-        &self,
-        flow: &FlowKey,
-        hop: Hop,
-    ) -> Result<(), DropReason> {
-        let home = self.topology.interface_with_address(flow.src.ip);
-        let is_relayed_dhcp = flow.dst.port == DHCP_SERVER_PORT;
-        if home.is_some_and(|it| it.plan.giid == hop.interface) && !is_relayed_dhcp {
-            return Ok(());
-        }
-        self.check_router_flow_stays_private(flow, hop)
+        let (decider, destination) = (self.decider(), key.dst.ip);
+        // The plan omits a leased resolver that is in a named private network.
+        let is_private = decider.is_private(destination)
+            && self
+                .uplinks_of_resolver(key)
+                .all(|it| it.plan.giid != hop.interface);
+        let bypasses_tunnel = || {
+            let mut selection = decider.classify_router_flow(key);
+            // The router's flows use no peers.
+            selection.service = selection.service.filter(|it| !it.service.has_peers());
+            decider.bypasses_encryption(hop, selection, destination)
+        };
+        refuse_if(
+            is_private && decider.leaves_site(hop, destination)
+                || service == Some(PuntService::Dns)
+                    && self.topology.has_tunnels
+                    && bypasses_tunnel(),
+        )
     }
 }
 
@@ -359,40 +324,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         let decider = self.env.decider();
         let is_request = matches!(packet.ip.payload, Payload::Echo { request: true, .. })
             || matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
+        // The decision has checked the other protocols, and a path to a peer tunnels UDP.
         if is_request
+            || hides_direction(key.protocol)
             || !decider.is_from_encrypted_server(key)
             || is_redirect_service(verdict.service)
         {
             return Ok(());
         }
-        if matches!(verdict.service_routing, ServiceRouting::SvrPeers(_)) {
-            // UDP is tunnelled instead.
-            let is_clear =
-                key.protocol == Protocol::TCP && !decider.is_service_encrypted(verdict.service);
-            return (!is_clear)
-                .then_some(())
-                .ok_or(DropReason::EncryptionRequired);
-        }
-        let delivery = decider.select_delivery(from, key, None);
-        if decider.sends_to_remote_client_in_clear(&delivery) {
-            return Err(DropReason::EncryptionRequired);
-        }
-        if key.protocol == Protocol::UDP
-            && self.may_peers_resend_sessions()
-            && decider.goes_to_wan_or_internet(&delivery)
-            && self.has_peer_with_unseen_clients()
-        {
-            return Err(DropReason::SessionAwaited);
-        }
-        Ok(())
-    }
-
-    /// Whether the clients of some peer could have any address, because neither the configuration nor a session has
-    /// named one.
-    fn has_peer_with_unseen_clients(&self) -> bool {
-        let seen = self.env.shared.seen_client_networks.get();
-        let networks = &self.env.topology.plan.site_networks;
-        let mut peers = networks.peers_with_unknown_networks.iter();
-        peers.any(|peer| !seen.values().any(|it| it == peer))
+        refuse_if(
+            if matches!(verdict.service_routing, ServiceRouting::SvrPeers(_)) {
+                key.protocol == Protocol::TCP && !decider.is_service_encrypted(verdict.service)
+            } else {
+                decider.delivers_reply(key, &decider.select_delivery(from, key, None))
+            },
+        )
     }
 }

@@ -11,7 +11,7 @@ use super::classify::portless_key;
 use super::egress::check_mtu;
 use super::ingress::check_addresses;
 use super::local_sessions::translate_packet;
-use super::punt::{complete_checksum_and_unpad, flow_of};
+use super::punt::{DHCP_CLIENT_PORT, complete_checksum_and_unpad, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
@@ -85,9 +85,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Routes and sends a local service's packet with its addresses unchanged.
     fn send_without_session(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
         let flow = flow_of(&packet.ip);
+        if let Some(hop) = self.env.next_hop_of_dhcp_client(&flow) {
+            return self.transmit_local_service_packet(packet, hop, &flow);
+        }
         let hop = self.env.next_hop_for_local_packet(&flow);
         let hop = hop.ok_or(DropReason::NoRoute)?;
-        self.env.check_local_packet_stays_private(&flow, hop)?;
+        self.env.check_router_egress(&flow, hop, None)?;
         self.transmit_local_service_packet(packet, hop, &flow)
     }
 
@@ -276,6 +279,14 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 impl BatchEnv {
+    /// The next hop of `flow`, if the DHCP client sends it. Its server is on its uplink, even with a private address.
+    fn next_hop_of_dhcp_client(&self, flow: &FlowKey) -> Option<Hop> {
+        let is_client = (flow.protocol, flow.src.port) == (Protocol::UDP, DHCP_CLIENT_PORT);
+        let home = is_client.then(|| self.topology.interface_with_address(flow.src.ip))??;
+        self.decider()
+            .hop_outside_tunnels(home.plan.giid, flow.dst.ip)
+    }
+
     /// The next hop for a packet that a local service sends. Prefers the interface of the source address, so that a
     /// reply leaves by the uplink of its request.
     pub(crate) fn next_hop_for_local_packet(&self, flow: &FlowKey) -> Option<Hop> {

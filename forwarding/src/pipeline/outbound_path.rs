@@ -48,9 +48,13 @@ impl<'a> ForwardingDecider<'a> {
         if service != PuntService::Dns || !self.topology.has_tunnels {
             return None;
         }
-        self.uplink_hop_for_router_flow(key)
-            .or_else(|| self.next_hop_from_fib(key))
-            .filter(|it| self.is_tunnel(it.interface))
+        let hop = self.uplink_hop_for_router_flow(key);
+        let hop = hop.or_else(|| self.next_hop_from_fib(key))?;
+        if self.is_tunnel(hop.interface) {
+            return Some(hop);
+        }
+        let selection = self.classify_router_flow(key);
+        Some(self.tunnel_replacing(hop, selection, key)?.hop)
     }
 
     /// Whether `hop` is live, and passes the probes of the service-routes of `key`.
@@ -76,7 +80,7 @@ impl BatchEnv {
                 .or_else(|| self.next_hop_for_router_flow(key)),
         };
         let next_hop = next_hop.ok_or(DropReason::NoRoute)?;
-        self.check_router_flow_stays_private(key, next_hop)?;
+        self.check_router_egress(key, next_hop, Some(sender.service))?;
         let egress = self.egress_interface_of(next_hop)?;
         let address = self
             .topology
@@ -160,15 +164,15 @@ impl BatchEnv {
     pub(super) fn revalidate_router_session(&self, session: &Session) -> RevalidationResult {
         let (key, current) = (session.key(Direction::Forward), session.hops());
         let giid = current.forward.interface;
-        let tunnel = originating_local_service(session)
-            .and_then(|it| self.decider().required_tunnel_hop(it, &key));
+        let service = originating_local_service(session);
+        let tunnel = service.and_then(|it| self.decider().required_tunnel_hop(it, &key));
         if tunnel.is_some_and(|it| it.interface != giid) {
             return RevalidationResult::Ended;
         }
         let best = tunnel.or_else(|| self.next_hop_for_router_flow(&key));
         let kept = best.filter(|it| it.interface == giid);
         let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
-        let kept = kept.filter(|it| self.check_router_flow_stays_private(&key, *it).is_ok());
+        let kept = kept.filter(|it| self.check_router_egress(&key, *it, service).is_ok());
         let may_stay = |hop: &Hop| {
             self.decider().is_hop_live_and_passing_probes(*hop, &key)
                 || best.is_some_and(|it| !self.decider().is_hop_live_and_passing_probes(it, &key))

@@ -7,13 +7,14 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use fib::{Origin, Target};
+use fib::Origin;
 use session::ServiceRouting;
 use session::policy::{Classification, Egress, PeerAndLocalOrder, ServiceMatch, ServiceRouteSet};
 use svr::{PathPreference, Status};
-use types::{DropReason, FlowKey, Giid, Name};
+use types::{FlowKey, Name};
 
 use super::decision::{CurrentPath, ForwardingDecider};
+use super::tunnel_routes::has_hop_on;
 use crate::peers::SvrPeersSnapshot;
 
 /// The routing of a flow whose service has neither a peer nor a local route for it.
@@ -57,6 +58,11 @@ impl<'a> PeerContext<'a> {
         },
     };
 
+    /// Whether the flow comes from a peer.
+    pub(super) const fn has_origin(self) -> bool {
+        self.session.origin.is_some()
+    }
+
     pub(super) const fn new(paths: &'a SvrPeersSnapshot) -> Self {
         Self {
             paths: Some(paths),
@@ -98,7 +104,7 @@ impl<'a> ForwardingDecider<'a> {
     pub(super) fn choose_between_peer_and_local(
         self,
         selection: Classification<'a>,
-        (ingress, key): (Giid, &FlowKey),
+        key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Classification<'a> {
         let Some(matched) = selection.service.filter(|it| it.service.has_peers()) else {
@@ -107,7 +113,7 @@ impl<'a> ForwardingDecider<'a> {
         let chosen = match self.candidates(matched, key.dst.ip) {
             Candidates::One(only) => only,
             Candidates::PeersOrLocal(via_peers, preference, order) => {
-                let local = self.permitted_local_egress(selection, (ingress, key), current);
+                let local = self.permitted_local_egress(selection, key, current);
                 let has_session = current.is_some();
                 let uses_peers = local.is_none_or(|local| {
                     self.are_peers_better((preference, order), (matched, local), has_session)
@@ -149,9 +155,8 @@ impl<'a> ForwardingDecider<'a> {
         };
         let is_fib_better = self.lookup_route(destination).is_some_and(|it| {
             let is_connected = it.path.origin() == Origin::Connected;
-            let clashes = |giid| self.is_other_sites_address_on_wan(giid, destination);
-            let is_clash = is_connected
-                && matches!(it.path.target(), Target::Hops(hops) if hops.iter().any(|it| clashes(it.interface)));
+            let is_clash = self.is_private(destination)
+                && has_hop_on(it, |giid| self.is_internet_uplink(giid));
             !is_clash && (it.prefix.prefix_len(), is_connected) > (length, false)
         });
         let is_by_length = matches!(service.route, ServiceRouting::Fib)
@@ -182,18 +187,16 @@ impl<'a> ForwardingDecider<'a> {
         }
     }
 
-    /// The best local path of the flow `key`, unless that would send an encrypted service in the clear.
+    /// The best local path of the flow `key`, unless that would send private traffic to an uplink.
     fn permitted_local_egress(
         self,
         selection: Classification<'a>,
-        (ingress, key): (Giid, &FlowKey),
+        key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Option<Egress<'a>> {
         let egress = self.choose_egress(selection, &self.key_for_service_match(key), current)?;
         let delivery = self.service_with_checked_egress(selection, key, Some(egress));
-        let refusal = self.authorize(ingress, key, &delivery, current).err();
-        let is_exposed = refusal.is_some_and(|it| it.reason == DropReason::EncryptionRequired);
-        (!is_exposed).then_some(egress)
+        self.check_egress(key, &delivery).ok().map(|()| egress)
     }
 
     /// Whether a flow takes the peers of `preference` rather than the `local` path of its service.

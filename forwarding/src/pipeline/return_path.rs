@@ -61,7 +61,7 @@ impl ForwardingDecider<'_> {
     }
 
     /// Whether `interface` has source NAT or is an IPv6 client.
-    pub(super) fn faces_provider(self, interface: types::Giid) -> bool {
+    fn faces_provider(self, interface: types::Giid) -> bool {
         let found = self.topology.by_giid(interface);
         found.is_some_and(|it| it.plan.is_ipv6_client || self.topology.has_source_nat(it))
     }

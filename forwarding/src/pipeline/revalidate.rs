@@ -21,8 +21,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.roles[session.id().group()].is_forwarding() {
             return RevalidationResult::Unchanged;
         }
-        // A commit that encrypts the service ends the session, and its server may keep sending.
-        self.env.remember_client_network(Some(session), self.out);
         let is_routers_own = is_opened_by_router(session);
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),

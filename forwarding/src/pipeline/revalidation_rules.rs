@@ -268,7 +268,10 @@ impl<'a> ForwardingDecider<'a> {
         };
         let delivery = self.service_with_checked_egress(best.classification, key, Some(kept));
         let authorize = || self.authorize(session.ingress, key, &delivery, None);
-        is_offered && authorize().is_ok()
+        let is_kept = delivery
+            .egress
+            .is_some_and(|it| it.hop.interface == hop.interface);
+        is_offered && is_kept && authorize().is_ok()
     }
 
     /// Whether the egress interface of `session` still exists and has its source NAT address.

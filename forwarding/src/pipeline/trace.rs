@@ -237,11 +237,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.predict_session_limit_drop(key)?;
-            let is_encrypted = self.is_encrypted_service(decision.verdict.service);
-            let setup = self.setup_peer_session(interface, key, preference, is_encrypted)?;
+            let setup =
+                self.setup_peer_session(interface, key, preference, decision.verdict.service)?;
             trace.route = setup.svr_info.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
-                is_encrypted,
+                is_encrypted: it.encrypted,
             });
             return Ok((setup.hops.forward, true));
         }

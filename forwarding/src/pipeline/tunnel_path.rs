@@ -117,7 +117,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// The next hop to `remote` on `interface`: by a route, or else by its gateway if `remote` is not internal.
-    fn hop_outside_tunnels(self, interface: Giid, remote: IpAddr) -> Option<Hop> {
+    pub(super) fn hop_outside_tunnels(self, interface: Giid, remote: IpAddr) -> Option<Hop> {
         let (key, is_wanted) = (routing_key(remote), |it| it == interface);
         let by_service = self
             .service_hop_outside_tunnels(remote)

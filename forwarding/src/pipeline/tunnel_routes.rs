@@ -1,4 +1,4 @@
-//! Keeps the traffic of the networks behind a tunnel from crossing an uplink in the clear.
+//! Routes the networks behind a tunnel through that tunnel, whatever a lease or a routing neighbour on an uplink says.
 //!
 //! A network is behind a tunnel if a configured route says so, or if a dynamic route does or did. Every route lookup of
 //! the forwarding decision starts here, so the result also holds for replies, for the reverse path check and for the
@@ -12,8 +12,9 @@ use types::{DropReason, Endpoint, FlowKey, Giid, Hop};
 
 use super::decision::{ForwardingDecider, ServiceAndEgress};
 use crate::model::plan::Interface;
+use crate::model::site_networks::is_internet_wide;
 
-fn has_hop_on(route: Route<'_>, is_wanted: impl Fn(Giid) -> bool) -> bool {
+pub(super) fn has_hop_on(route: Route<'_>, is_wanted: impl Fn(Giid) -> bool) -> bool {
     let mut hops = route.path.target().hops().iter();
     hops.any(|it| is_wanted(it.interface))
 }
@@ -25,15 +26,6 @@ impl<'a> ForwardingDecider<'a> {
                 .topology
                 .by_giid(interface)
                 .is_some_and(|it| it.plan.is_tunnel)
-    }
-
-    /// Whether `interface` leads to the Internet, unlike a LAN or a private line.
-    fn is_internet_uplink(self, interface: Giid) -> bool {
-        let has_default_route = self
-            .site_networks()
-            .default_route_interfaces
-            .contains(&interface);
-        !self.is_tunnel(interface) && (has_default_route || self.faces_provider(interface))
     }
 
     /// Whether one of two interfaces is a tunnel and the other an uplink, so that no session may use both for one host.
@@ -64,21 +56,10 @@ impl<'a> ForwardingDecider<'a> {
     /// Whether the route `best`, which uses no tunnel, applies to addresses that also match `tunnel_route`. Neither a
     /// DHCP server nor a routing neighbour on an uplink can take a network away from its tunnel.
     fn overrides_tunnel_route(self, best: Route<'_>, tunnel_route: Route<'_>) -> bool {
-        if !tunnel_route.prefix.contains(&best.prefix) {
-            return false;
-        }
-        if best.path.origin() == Origin::Connected
-            || !has_hop_on(best, |it| self.is_internet_uplink(it))
-        {
-            return true;
-        }
-        let is_withdrawn = tunnel_route.path.target().hops().is_empty();
-        if is_withdrawn && best.prefix == tunnel_route.prefix {
-            return false;
-        }
-        let configured = &self.site_networks().static_route_prefixes;
-        tunnel_route.prefix.prefix_len() == 0
-            || best.path.origin() == Origin::Static && configured.contains(&best.prefix)
+        let is_exception = self.site_networks().uplink_prefixes.contains(&best.prefix)
+            && (best.prefix != tunnel_route.prefix || best.path.origin() == Origin::Connected);
+        tunnel_route.prefix.contains(&best.prefix)
+            && (is_exception || !has_hop_on(best, |it| self.is_internet_uplink(it)))
     }
 
     /// The next hop of the flow `key` to `destination`, whose [`Self::tunnel_route`] is `route`. Only another tunnel can
@@ -107,8 +88,8 @@ impl<'a> ForwardingDecider<'a> {
             })
     }
 
-    /// Whether the next hops or peers of the service of `delivery` would take `destination` away from its tunnel. A
-    /// service that is more specific than the tunnel's network may do that.
+    /// Whether the next hops or peers of the service of `delivery` would take `destination` away from its tunnel. The
+    /// FIB then routes the flow, and only a firewall rule can allow it.
     pub(super) fn bypasses_tunnel(
         self,
         delivery: &ServiceAndEgress<'_>,
@@ -118,10 +99,8 @@ impl<'a> ForwardingDecider<'a> {
         let Some((route, matched)) = route.zip(delivery.classification.service) else {
             return false;
         };
-        let length = route.prefix.prefix_len();
-        if length == 0
-            || matched.prefix_len > length
-            || matches!(matched.route, ServiceRouting::Fib)
+        let is_wider = matched.prefix_len < route.prefix.prefix_len();
+        if matches!(matched.route, ServiceRouting::Fib)
             || delivery.egress.map_or_else(
                 || matched.service.is_port_forward(),
                 |it| it.destination.ip != destination.ip,
@@ -131,10 +110,12 @@ impl<'a> ForwardingDecider<'a> {
         }
         match delivery.egress.map(|it| it.hop.interface) {
             Some(exit) if self.is_tunnel(exit) => {
-                matched.prefix_len == 0 && !has_hop_on(route, |it| it == exit)
+                is_wider && matched.prefix_len == 0 && !has_hop_on(route, |it| it == exit)
             }
-            Some(exit) => matched.prefix_len < length || self.is_internet_uplink(exit),
-            None => matched.prefix_len < length,
+            Some(exit) => {
+                is_wider || self.is_internet_uplink(exit) && !is_internet_wide(route.prefix)
+            }
+            None => is_wider,
         }
     }
 

@@ -110,7 +110,6 @@ impl Shard {
         }
         self.apply_shard_count(out);
         self.load_routes();
-        self.load_seen_client_networks();
         let neighbors = self.env.shared.neighbors.load();
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
             self.env.neighbors = Arc::clone(&neighbors);

@@ -120,8 +120,6 @@ impl Shard {
             // Evict before offloading, because a new session may have the keys of one that has ended.
             self.state.evict_pending_fast_path_flows(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
-                self.env
-                    .remember_client_network(self.state.table.get(slot), out);
                 if forwards {
                     unchecked.push(slot);
                 } else {

@@ -43,19 +43,6 @@ impl Shard {
         self.revalidate_after_running_pass();
     }
 
-    /// Schedules revalidation of the sessions if a peer has used an encrypted service from a new network.
-    pub(crate) fn load_seen_client_networks(&mut self) {
-        let networks = &self.env.topology.plan.site_networks;
-        if networks.peers_without_prefixes.is_empty() {
-            return;
-        }
-        let seen = self.env.shared.seen_client_networks.get();
-        if !Arc::ptr_eq(&seen, &self.state.revalidated_client_networks) {
-            self.state.revalidated_client_networks = seen;
-            self.revalidate_after_running_pass();
-        }
-    }
-
     fn revalidate_after_running_pass(&mut self) {
         let revalidation = &mut self.state.revalidation;
         if !revalidation.record_route_change_in_pass(self.env.now) {

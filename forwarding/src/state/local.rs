@@ -11,7 +11,6 @@ use types::{Epoch, Giid, Instant, PerGroup, SenderLimiter, SessionRecord};
 use wire::ospf::AnnouncedRestart;
 
 use crate::model::plan::Plan;
-use crate::model::site_networks::SeenClientNetworks;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::FirstPacketQueue;
 use crate::state::fragments::HeldFragments;
@@ -48,8 +47,6 @@ pub(crate) struct ShardState {
     /// The number of shards at the time that the session table was created.
     pub(crate) shard_count: usize,
     pub(crate) revalidation: Revalidation,
-    /// The remembered client networks against which the sessions were last revalidated.
-    pub(crate) revalidated_client_networks: std::sync::Arc<SeenClientNetworks>,
     pub(crate) takeover_flow_log_scans: PerGroup<Option<TakeoverFlowLogScan>>,
     /// When all offloaded flows were last invalidated, which erased their last-packet times.
     pub(crate) offload_counters_reset_at: Instant,
@@ -104,7 +101,6 @@ impl ShardState {
             table: SessionTable::new(max_sessions, hasher(1)),
             shard_count,
             revalidation: Revalidation::default(),
-            revalidated_client_networks: shared.seen_client_networks.get(),
             takeover_flow_log_scans: PerGroup::default(),
             offload_counters_reset_at: Instant::START,
             resharding_migration: Migration::default(),

@@ -17,7 +17,6 @@ mod replication;
 pub(crate) mod reporting;
 mod revalidation;
 pub(crate) mod router_sessions;
-mod seen_clients;
 pub mod shared;
 pub mod steering;
 pub(crate) mod svr;

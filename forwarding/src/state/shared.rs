@@ -21,7 +21,6 @@ use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
 use crate::io::port::{Offload, Port};
 use crate::model::routing::{Routing, UplinkTrial};
-use crate::model::site_networks::SeenClientNetworks;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::{PeersWithReplicatedSessions, SvrPeersSnapshot};
@@ -62,8 +61,6 @@ pub struct SharedState {
     pub(crate) max_wall_clock_offset_ms: AtomicU64,
     /// The SVR peers whose sessions this node held before it became active.
     pub(crate) svr_peers_with_replicated_state: PeersWithReplicatedSessions,
-    /// The networks from which peers without prefixes have used encrypted services.
-    pub seen_client_networks: runtime::watch::Sender<SeenClientNetworks>,
     /// Subscribers and rate limits of local services.
     pub punt_dispatcher: Arc<PuntDispatcher>,
     /// The hosts that have reached a limit of the data plane.
@@ -100,6 +97,7 @@ pub struct SharedState {
     shards_created: AtomicU16,
     /// Whether every member supports cluster version 17, so that the other node understands its sessions.
     is_cluster_version_17: AtomicBool,
+    is_cluster_version_18: AtomicBool,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
     /// For each redundancy group, whether the standby node forwards frames that a switch has flooded to it.
@@ -129,7 +127,6 @@ impl SharedState {
             boot_id: rand::random(),
             max_wall_clock_offset_ms: AtomicU64::new(0),
             svr_peers_with_replicated_state: PeersWithReplicatedSessions::default(),
-            seen_client_networks: runtime::watch::Sender::new(SeenClientNetworks::new()),
             punt_dispatcher: Arc::default(),
             hosts_at_limits: types::LimitHits::default(),
             frr_punt_queues: ArcSwap::default(),
@@ -154,6 +151,7 @@ impl SharedState {
             ports_awaiting_close: Mutex::default(),
             shards_created: AtomicU16::new(0),
             is_cluster_version_17: AtomicBool::new(true),
+            is_cluster_version_18: AtomicBool::new(true),
             is_resharding: AtomicBool::new(false),
             standby_forwards_flooded_frames: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
@@ -165,10 +163,16 @@ impl SharedState {
         self.is_cluster_version_17.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn has_cluster_version_18(&self) -> bool {
+        self.is_cluster_version_18.load(Ordering::Relaxed)
+    }
+
     /// Records the committed cluster version, which limits the sessions that this node may open.
     pub fn set_cluster_version(&self, version: types::ClusterVersion) {
         let is_17 = version >= types::ClusterVersion::V17;
         self.is_cluster_version_17.store(is_17, Ordering::Relaxed);
+        let is_18 = version >= types::ClusterVersion::V18;
+        self.is_cluster_version_18.store(is_18, Ordering::Relaxed);
     }
 
     /// Replaces the trials that wait for a session.

@@ -2,7 +2,7 @@
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -27,6 +27,10 @@ pub struct Plan {
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
     pub encryption_secrets_by_service: BTreeMap<Name, Arc<[Secret]>>,
+    /// The other services that are encrypted on every path, with the path's keys.
+    pub tunnelled_services: BTreeSet<Name>,
+    /// The other services that are encrypted on the paths to peers with key pairs.
+    pub key_pair_services: BTreeSet<Name>,
     /// The keys and permissions of the peers.
     pub trust: crate::PeerTrust,
 }
@@ -39,6 +43,8 @@ impl Default for Plan {
             lost_session_detection: LostSessionDetection::PacketBased,
             paths: Vec::new(),
             encryption_secrets_by_service: BTreeMap::new(),
+            tunnelled_services: BTreeSet::new(),
+            key_pair_services: BTreeSet::new(),
             trust: crate::PeerTrust::default(),
         }
     }

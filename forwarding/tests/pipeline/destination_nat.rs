@@ -169,7 +169,7 @@ fn translated_flow_needs_a_firewall_rule_for_its_target() {
 }
 
 #[test]
-fn rule_sends_no_flow_of_an_encrypted_service_to_the_wan() {
+fn rule_sends_no_flow_for_a_private_address_to_the_wan() {
     for (encrypted, is_refused) in [
         ("198.18.0.1", true),
         ("198.19.0.1", true),
@@ -179,8 +179,8 @@ fn rule_sends_no_flow_of_an_encrypted_service_to_the_wan() {
             translate(plan, (CLIENT, "198.19.0.1"), "198.19.0.1");
             plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]));
             let networks = Arc::make_mut(&mut plan.site_networks);
-            networks.wan_interfaces.insert(types::Giid(2));
-            networks.encrypted_addresses = host(encrypted);
+            networks.uplinks.insert(types::Giid(2));
+            networks.private = host(encrypted);
         });
         let outcome = bench.receive(LAN, frame_from_client("198.18.0.1").udp(40_000, 7, b"q"));
         assert_eq!(

@@ -87,13 +87,15 @@ fn router(internet: ServiceInput, tunnels: &[PortIndex]) -> TestBench {
             });
         }
         let mut routes = fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]);
+        let mut networks = SiteNetworks {
+            uplinks: [giid(WAN)].into(),
+            ..SiteNetworks::default()
+        };
         if let Some(best) = tunnels.first() {
             routes.insert_if_better(NETWORK.parse().unwrap(), path(Origin::Static, &[*best]));
-            plan.site_networks = Arc::new(SiteNetworks {
-                tunnel_routes: table(NETWORK, Origin::Static, tunnels),
-                ..SiteNetworks::default()
-            });
+            networks.tunnel_routes = table(NETWORK, Origin::Static, tunnels);
         }
+        plan.site_networks = Arc::new(networks);
         plan.fib = Arc::new(routes);
     });
     let known = bench.shared.neighbors.load_full();
@@ -375,10 +377,71 @@ fn longer_route_on_the_uplink_applies_only_if_it_is_configured() {
             "the route of a DHCP lease"
         );
         Arc::make_mut(&mut plan.site_networks)
-            .static_route_prefixes
+            .uplink_prefixes
             .insert(prefix);
         bench.reconfigure(plan);
         assert_eq!(send(&mut bench, 3001), Ok(WAN));
+    }
+}
+
+#[test]
+fn leased_subnet_takes_no_network_from_its_tunnel() {
+    for internet in internet_services() {
+        let mut bench = router(internet, &[PRIMARY]);
+        let mut plan = bench.topology.plan.clone();
+        let on_link = Path::new(Origin::Connected, 0, Target::single_hop(giid(WAN), None));
+        Arc::make_mut(&mut plan.fib).insert_if_better(NETWORK.parse().unwrap(), on_link);
+        bench.reconfigure(plan);
+        assert_eq!(send(&mut bench, 3000), Ok(PRIMARY));
+    }
+}
+
+#[test]
+fn learned_default_route_takes_open_sessions_and_queries_off_the_uplink_until_it_is_cleared() {
+    for internet in internet_services() {
+        let mut bench = router(internet, &[]);
+        let mut plan = bench.topology.plan.clone();
+        plan.interfaces[PRIMARY.0].addresses[0].ip = "198.18.9.1".parse().unwrap();
+        bench.reconfigure(plan);
+        assert_eq!(send(&mut bench, 3000), Ok(WAN));
+        let remembered = || Routing {
+            learned_tunnel_networks: table("0.0.0.0/0", Origin::Other, &[]),
+            ..Routing::default()
+        };
+        let mut fib = Fib::default();
+        let target = Target::single_hop(giid(PRIMARY), None);
+        fib.insert_if_better(
+            "0.0.0.0/0".parse().unwrap(),
+            Path::new(Origin::Bgp, 2, target),
+        );
+        publish(
+            &mut bench,
+            Routing {
+                fib,
+                ..remembered()
+            },
+        );
+        assert_eq!(
+            [3000, 3001].map(|it| send(&mut bench, it)),
+            [Ok(PRIMARY); 2]
+        );
+        assert_eq!(send_dns_query(&mut bench, 50_000, UNROUTED_HOST).0, PRIMARY);
+
+        publish(&mut bench, remembered());
+        assert!(
+            [3000, 3002]
+                .into_iter()
+                .all(|it| send(&mut bench, it).is_err())
+        );
+        let sender = LocalFlowOrigin {
+            service: PuntService::Dns,
+            uplink: None,
+        };
+        let query = from_local_service(UNROUTED_HOST).udp(50_001, 53, b"q");
+        assert!(send_router_packet(&mut bench, sender, query).is_err());
+
+        publish(&mut bench, Routing::default());
+        assert_eq!(send(&mut bench, 3003), Ok(WAN));
     }
 }
 

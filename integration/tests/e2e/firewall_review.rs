@@ -212,8 +212,7 @@ fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sand
     }
     let open = ["service ssh access-policy lan permission allow"];
     for command in ["validate", "commit"] {
-        shell(&open, command)?
-            .expect_exit(1, &["fails its assertions", "no-ssh", "203.0.113.10"])?;
+        shell(&open, command)?.expect_exit(1, &["fails its review", "no-ssh", "203.0.113.10"])?;
     }
     let rule = [
         "tenant lan",

@@ -202,7 +202,7 @@ fn encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted(
     sockets::expect_no_datagram(&ends.1, Duration::from_millis(100))
 }
 
-/// The hub knows the branch only as an adjacency, and cannot reach it after the restart.
+/// The hub has lost its disk, and cannot reach the branch after the restart.
 fn restarted_hub_keeps_a_servers_stream_out_of_its_internet_service(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -212,14 +212,9 @@ fn restarted_hub_keeps_a_servers_stream_out_of_its_internet_service(
     let ends = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
     let (near, far) = &ends;
     sockets::udp_round_trip(near, far, 500, CLIENT.into())?;
-    let stored = peers
-        .branch
-        .directory()
-        .join("hub/data/client-networks.json");
-    wait::until_true("the stored client network", || Ok(stored.exists()))?;
 
     run_program_with_argument(&peers.branch.network.server, "nft", CUT_RULES)?;
-    peers.hub.kill()?;
+    peers.hub.kill_and_delete_data()?;
     peers.hub.start()?;
     let datagram = sockets::seeded_bytes(2, 500);
     wait::until_true("a refused datagram", || {

@@ -16,6 +16,7 @@ use runtime::watch;
 use types::Instant;
 
 use crate::health::measured::ServiceHealthReport;
+use crate::plan::site_networks::Site;
 use crate::process::inputs::WatchedInputs;
 use crate::routing::RoutingSnapshot;
 use crate::status::NodeView;
@@ -62,6 +63,8 @@ pub(super) struct ServiceMonitor {
     was_standby: bool,
     was_serving_dns: bool,
     dns_served_at: Option<Instant>,
+    /// The leases that overlap a private network, and the running configuration in which they were found.
+    lease_collisions: (Vec<ServiceFault>, std::sync::Weak<config::Valid>),
 }
 
 impl Actor for ServiceMonitor {
@@ -99,6 +102,7 @@ impl Actor for ServiceMonitor {
         self.add_uplink_faults();
         self.add_tunnel_faults();
         self.add_delegated_subnet_faults();
+        self.add_lease_collision_faults();
         self.add_shaping_faults();
         self.add_svr_peer_faults();
         self.add_management_faults();
@@ -163,6 +167,7 @@ impl ServiceMonitor {
             was_standby: false,
             was_serving_dns: false,
             dns_served_at: None,
+            lease_collisions: (Vec::new(), std::sync::Weak::new()),
             view,
         }
     }
@@ -364,6 +369,29 @@ impl ServiceMonitor {
                 );
             }
         }
+    }
+
+    fn add_lease_collision_faults(&mut self) {
+        let (valid, (faults, checked)) = (self.view.valid_config(), &mut self.lease_collisions);
+        if !checked.ptr_eq(&Arc::downgrade(&valid))
+            && let Ok((router, _)) = self.view.identity.find_router_and_node(&valid)
+        {
+            *checked = Arc::downgrade(&valid);
+            faults.clear();
+            for (uplink, subnet, network) in Site::new(&valid, router).lease_collisions() {
+                let (prefix, owner) = (network.prefix, network.owner);
+                let message =
+                    format!("{uplink} has leased {subnet}, which overlaps {prefix} of {owner}");
+                let kind = "lease-overlaps-private-network";
+                faults.push(new_service_fault(
+                    FaultImpact::Shared,
+                    kind,
+                    uplink.as_str(),
+                    message,
+                ));
+            }
+        }
+        self.report.faults.extend_from_slice(faults);
     }
 
     fn add_shaping_faults(&mut self) {

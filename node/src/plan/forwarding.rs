@@ -59,6 +59,8 @@ pub(crate) fn compile(
 ) -> (Plan, Vec<UnresolvedRoute>) {
     let authority = valid.authority();
     let computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
+    let mut interfaces = interfaces_with_link_local(router, node, grouping);
+    let site_networks = super::site_networks::Site::new(valid, router).compile(&mut interfaces);
     let mut plan = Plan {
         node: process.node,
         seed: process.random_seed,
@@ -74,13 +76,13 @@ pub(crate) fn compile(
             BpfFastPathSetting::Untagged => Some(FastPathPreference::Untagged),
             BpfFastPathSetting::Off => None,
         },
-        interfaces: interfaces_with_link_local(router, node, grouping),
+        interfaces,
         disabled_devices: node.disabled_linux_devices.clone(),
         policy: Arc::new(policy::compile((authority, fetched), router, node)),
         client_scope: Arc::new(super::clients::client_scope(router, &computed.fib)),
         fib: Arc::new(computed.fib),
         svr_peers: Arc::new(peers::compile(authority, router, node)),
-        site_networks: Arc::new(super::site_networks::compile(valid, router)),
+        site_networks: Arc::new(site_networks),
         limits: router.session_limits,
     };
     super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());

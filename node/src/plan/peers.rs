@@ -6,6 +6,8 @@ use config::valid::{
     Adjacency, Authority, LostSessionDetection, Node, PathFailoverMode, PeerSecurityPolicy, Router,
     Service,
 };
+use forwarding::model::site_networks::is_internet_wide;
+use session::policy::{RangeSet, Transport};
 use types::Name;
 use wire::svr::MetadataKey;
 use wire::svr::payload::Secret;
@@ -27,6 +29,11 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         let secrets = payload_encryption_secrets(authority, it.security_policy.as_ref()?);
         Some((it.name.clone(), secrets))
     };
+    let names_of = |is_wanted: &dyn Fn(&Service) -> bool| {
+        let services = authority.services.iter();
+        let wanted = services.filter(|it| it.security_policy.is_none() && is_wanted(it));
+        wanted.map(|it| it.name.clone()).collect()
+    };
     svr::Plan {
         peering_name: router.name_known_to_peers.clone(),
         router_name: router.name.clone(),
@@ -39,8 +46,41 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         },
         paths: adjacencies.filter_map(path).collect(),
         encryption_secrets_by_service: authority.services.iter().filter_map(secrets).collect(),
+        tunnelled_services: names_of(&|it| is_tunnelled(authority, it)),
+        key_pair_services: names_of(&|it| is_encrypted_for_key_pairs(router, it)),
         trust: super::peer_trust::compile(authority, router),
     }
+}
+
+/// Whether `router` encrypts `service` for at least one of its peers.
+pub(crate) fn is_encrypted(authority: &Authority, router: &Router, service: &Service) -> bool {
+    service.security_policy.is_some()
+        || is_encrypted_for_key_pairs(router, service)
+        || is_tunnelled(authority, service)
+}
+
+fn is_encrypted_for_key_pairs(router: &Router, service: &Service) -> bool {
+    service.uses_peer_encryption && router.peers.iter().any(|it| !it.public_keys.is_empty())
+}
+
+/// Whether `service` is encrypted for all peers, because it takes a part of a service that has a `security`.
+pub(super) fn is_tunnelled(authority: &Authority, service: &Service) -> bool {
+    let transports_of = |service: &Service| {
+        let transports = super::policy::compile_transports(&service.transports);
+        let sets = transports.iter().map(Transport::to_range_set);
+        sets.reduce(|all, it| all.union(&it))
+            .unwrap_or_else(RangeSet::all)
+    };
+    let covers = |wider: &Service| {
+        let mut prefixes = wider.addresses.iter().filter(|it| !is_internet_wide(**it));
+        prefixes.any(|prefix| service.addresses.iter().any(|it| prefix.contains(it)))
+            && transports_of(wider).intersects(&transports_of(service))
+    };
+    let all = authority
+        .services
+        .iter()
+        .chain(&authority.disabled_services);
+    service.uses_peer_encryption && all.filter(|it| it.security_policy.is_some()).any(covers)
 }
 
 /// Compiles the preferences by which `service` chooses among the SVR paths to `peers`.

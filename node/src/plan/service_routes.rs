@@ -136,15 +136,7 @@ impl<'a> ServiceResolver<'a> {
     /// Compiles one route of `service`; `None` if the service-policy forbids the route's vector.
     fn service_route(&self, service: &Service, route: &ServiceRoute) -> Option<to::ServiceRoute> {
         let options = &route.options;
-        let priority = match &options.path_label {
-            Some(vector) => {
-                let vectors =
-                    super::peers::path_preference(self.authority, service, &[]).path_label_costs;
-                let listed = vectors.iter().find(|(name, _)| name == vector);
-                listed.map_or(Some(PRIORITY_IF_NOT_IN_POLICY), |(_, cost)| *cost)?
-            }
-            None => options.priority,
-        };
+        let priority = route_priority(self.authority, service, route)?;
         let next_hop = |it: &NextHop| self.next_hop(it, options.dnat_address);
         Some(to::ServiceRoute {
             name: route.name.clone(),
@@ -188,7 +180,21 @@ impl<'a> ServiceResolver<'a> {
     }
 }
 
-fn peers_of(route: &ServiceRoute) -> &[Name] {
+/// The priority of a local `route` of `service`; `None` if the service-policy forbids the route's vector.
+pub(super) fn route_priority(
+    authority: &Authority,
+    service: &Service,
+    route: &ServiceRoute,
+) -> Option<u32> {
+    let Some(vector) = &route.options.path_label else {
+        return Some(route.options.priority);
+    };
+    let vectors = super::peers::path_preference(authority, service, &[]).path_label_costs;
+    let listed = vectors.iter().find(|(name, _)| name == vector);
+    listed.map_or(Some(PRIORITY_IF_NOT_IN_POLICY), |(_, cost)| *cost)
+}
+
+pub(super) fn peers_of(route: &ServiceRoute) -> &[Name] {
     match &route.forwarding_method {
         ForwardingMethod::Peers(peers) => peers,
         ForwardingMethod::LearnedRoutes | ForwardingMethod::NextHops(_) => &[],

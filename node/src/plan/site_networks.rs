@@ -1,173 +1,322 @@
-//! Compiles which interfaces and addresses are inside a router's site, on its WAN, and behind its peers.
+//! Compiles the input of the egress rule: a router's uplinks, its private destinations and its peers' clients.
 
-use std::collections::BTreeSet;
+mod private;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::valid::{
-    ForwardingMethod, NetworkInterface, Router, Service, StaticRoute, StaticRouteTarget, Valid,
+    ForwardingMethod, NetworkInterface, NextHop, Router, Service, ServiceRoute, StaticRoute,
+    StaticRouteTarget, Valid,
 };
-use forwarding::model::site_networks::{SiteNetworks, is_internet_wide, is_public};
+use forwarding::InterfacePlan;
+use forwarding::model::site_networks::{SiteNetworks, is_internet_wide};
 use ipnet::IpNet;
-use session::policy::RangeSet;
+use session::policy::{RangeSet, address_key};
 use types::{Giid, Name};
 
-/// Compiles the site networks of `router`. They are empty if no service is encrypted and no tunnel exists.
-pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
-    let services = valid.authority().services.iter();
-    let encrypted: Vec<_> = services.filter(|it| it.security_policy.is_some()).collect();
-    if encrypted.is_empty() && router.tunnels.is_empty() {
-        return SiteNetworks::default();
-    }
-    let configured = configured_routes(router);
-    if encrypted.is_empty() {
-        return configured;
-    }
-    let is_other_site = |it: &&Router| {
-        it.name_known_to_peers != router.name_known_to_peers && !it.adjacencies.is_empty()
-    };
-    let others = valid.routers().iter().filter(is_other_site);
-    let inner = others.flat_map(|it| inner_prefixes(valid, it));
-    let claimed = router
-        .peers
-        .iter()
-        .flat_map(|it| it.prefixes.iter().copied());
-    let peers = router.adjacencies.iter().map(|it| &it.peer);
-    let has_prefixes = |name: &Name| {
-        router
-            .peers
+use super::service_routes::{peers_of, route_priority};
+pub(crate) use private::PrivateNetwork;
+
+/// A service with its routes on one router.
+pub(crate) struct RoutedService<'a> {
+    pub(crate) service: &'a Service,
+    pub(crate) routes: Vec<&'a ServiceRoute>,
+    pub(crate) is_enabled: bool,
+}
+
+/// One router's configuration, including its disabled parts.
+pub(crate) struct Site<'a> {
+    pub(crate) valid: &'a Valid,
+    pub(crate) router: &'a Router,
+    /// All services except port forwards, whose addresses are the router's.
+    pub(crate) services: Vec<RoutedService<'a>>,
+    pub(crate) uplinks: BTreeSet<Giid>,
+}
+
+impl RoutedService<'_> {
+    fn has_peer(&self, is_wanted: impl Fn(&Name) -> bool) -> bool {
+        self.routes
             .iter()
-            .any(|it| it.name == *name && !it.prefixes.is_empty())
-    };
-    let peers_without_prefixes: BTreeSet<_> =
-        peers.filter(|it| !has_prefixes(it)).cloned().collect();
-    let unknown = peers_without_prefixes.iter();
-    let unknown = unknown.filter(|it| !is_site_described(valid, router, it, &encrypted));
-    SiteNetworks {
-        wan_interfaces: wan_interfaces(valid, router),
-        local_addresses: local_addresses(inner_prefixes(valid, router), &encrypted),
-        remote_addresses: site_addresses(inner.chain(claimed)),
-        encrypted_addresses: site_addresses(
-            encrypted
-                .iter()
-                .flat_map(|it| router.prefixes_of_service(it)),
-        ),
-        peers_with_unknown_networks: unknown.cloned().collect(),
-        peers_without_prefixes,
-        ..configured
+            .flat_map(|it| peers_of(it))
+            .any(is_wanted)
+    }
+
+    fn has_next_hop_on(&self, is_wanted: impl Fn(Giid) -> bool) -> bool {
+        let mut hops = self.routes.iter().flat_map(|it| next_hops_of(it));
+        hops.any(|it| is_wanted(it.via.giid))
+    }
+
+    /// Whether one of the service's addresses stands for the Internet.
+    pub(crate) fn is_internet_wide(&self) -> bool {
+        self.service
+            .addresses
+            .iter()
+            .any(|it| is_internet_wide(*it))
     }
 }
 
-/// The part of the site networks that describes the routes of `router`.
-fn configured_routes(router: &Router) -> SiteNetworks {
-    let statics = router.static_routes.iter();
-    let defaults = statics.clone().filter(|it| it.prefix.prefix_len() == 0);
-    let configured = statics.filter(|it| !it.has_lease_distance());
-    SiteNetworks {
-        static_route_prefixes: configured.map(|it| it.prefix.trunc()).collect(),
-        tunnel_routes: super::tunnel_routes::all_routes(router),
-        default_route_interfaces: defaults.flat_map(interfaces_of_route).collect(),
-        ..SiteNetworks::default()
-    }
-}
-
-/// The addresses of those `prefixes` that do not stand for the Internet.
-fn site_addresses(prefixes: impl Iterator<Item = IpNet>) -> RangeSet {
-    RangeSet::of_prefixes(prefixes.filter(|it| !is_internet_wide(*it)))
-}
-
-/// The addresses of the site with the `inner` prefixes. If it numbers the servers of one of the `encrypted` services from
-/// public addresses, the other public prefixes of that service and family are taken to be its own too.
-fn local_addresses(mut inner: Vec<IpNet>, encrypted: &[&Service]) -> RangeSet {
-    let public = site_addresses(inner.iter().copied().filter(|it| is_public(it.addr())));
-    for service in encrypted {
-        for is_ipv4 in [true, false] {
-            let prefixes = service.addresses.iter().copied();
-            let prefixes = prefixes.filter(|it| it.addr().is_ipv4() == is_ipv4);
-            if site_addresses(prefixes.clone()).intersects(&public) {
-                inner.extend(prefixes);
-            }
+impl<'a> Site<'a> {
+    pub(crate) fn new(valid: &'a Valid, router: &'a Router) -> Self {
+        let mut by_service = BTreeMap::<_, Vec<_>>::new();
+        for route in router
+            .service_routes
+            .iter()
+            .chain(&router.disabled_service_routes)
+        {
+            by_service.entry(&route.service).or_default().push(route);
+        }
+        let authority = valid.authority();
+        let enabled = authority.services.iter().map(|it| (it, true));
+        let all = enabled.chain(authority.disabled_services.iter().map(|it| (it, false)));
+        let services = all.map(|(service, is_enabled)| RoutedService {
+            service,
+            routes: by_service.remove(&service.name).unwrap_or_default(),
+            is_enabled,
+        });
+        let services: Vec<_> = services
+            .filter(|it| it.routes.iter().all(|it| it.options.dnat_address.is_none()))
+            .collect();
+        Self {
+            valid,
+            router,
+            uplinks: find_uplinks(router, &services),
+            services,
         }
     }
-    site_addresses(inner.into_iter())
-}
 
-/// Whether the configuration has the router `peer`, or `router` sends one of the `encrypted` services to it.
-fn is_site_described(valid: &Valid, router: &Router, peer: &Name, encrypted: &[&Service]) -> bool {
-    valid
-        .routers()
-        .iter()
-        .any(|it| it.name_known_to_peers == *peer)
-        || router.service_routes.iter().any(|route| {
-            matches!(&route.forwarding_method, ForwardingMethod::Peers(all) if all.contains(peer))
-                && encrypted.iter().any(|it| it.name == route.service)
-        })
-}
-
-/// The interfaces of `router` that lead to its peers, or with source NAT to the Internet. An interface with a tenant
-/// and neither source NAT nor a gateway is a LAN, even if a peer is on it.
-pub(crate) fn wan_interfaces(valid: &Valid, router: &Router) -> BTreeSet<Giid> {
-    let is_wan = |interface: &&NetworkInterface| {
-        let has_peers = router
-            .adjacencies
+    /// Compiles the input of the egress rule, and takes from `interfaces` the leased resolvers that it forbids.
+    pub(crate) fn compile(&self, interfaces: &mut [InterfacePlan]) -> SiteNetworks {
+        let networks = self.private_networks();
+        let private = self.addresses_of(networks.iter());
+        let named = self.addresses_of(networks.iter().filter(|it| it.is_named()));
+        for interface in interfaces {
+            interface
+                .dhcp_dns_resolvers
+                .retain(|it| !named.contains(address_key(*it)));
+        }
+        let direct = self
+            .router
+            .service_routes
             .iter()
-            .any(|it| it.via.giid == interface.giid);
-        let has_nat = interface.source_nat || interface.egress_nat_pool.is_some();
-        has_peers && (has_nat || interface.tenant.is_none())
-            || (has_peers || has_nat) && leads_to_internet(valid, router, interface)
+            .filter(|it| it.options.is_direct);
+        SiteNetworks {
+            uplinks: self.uplinks.clone(),
+            peer_clients: (!self.router.adjacencies.is_empty())
+                .then(|| self.peer_clients(&private)),
+            private,
+            uplink_prefixes: self.uplink_prefixes().collect(),
+            direct_routes: direct.map(|it| it.name.clone()).collect(),
+            tunnel_routes: super::tunnel_routes::all_routes(self.router),
+        }
+    }
+
+    /// The subnets of the interfaces that are neither uplinks nor tunnels, each with its interface.
+    pub(crate) fn inner_subnets(&self) -> impl Iterator<Item = (&'a NetworkInterface, IpNet)> {
+        let inner = self
+            .router
+            .all_interfaces()
+            .filter(|it| self.is_inner(it.giid));
+        inner.flat_map(|it| routable_subnets(it).map(move |subnet| (it, subnet)))
+    }
+
+    fn is_inner(&self, interface: Giid) -> bool {
+        !self.uplinks.contains(&interface) && !self.router.is_tunnel(interface)
+    }
+
+    /// The subnets of the uplinks, each with its interface and with whether a provider has assigned it.
+    fn uplink_subnets(&self) -> impl Iterator<Item = (&'a NetworkInterface, IpNet, bool)> {
+        let uplinks = self
+            .router
+            .all_interfaces()
+            .filter(|it| self.uplinks.contains(&it.giid));
+        uplinks.flat_map(|it| {
+            routable_subnets(it).map(move |subnet| match subnet {
+                IpNet::V4(_) => (it, subnet, it.leases_ipv4()),
+                IpNet::V6(_) => (it, subnet, it.ipv6_client.is_some()),
+            })
+        })
+    }
+
+    /// The prefixes that the configuration itself places on an uplink.
+    fn uplink_prefixes(&self) -> impl Iterator<Item = IpNet> {
+        let subnets = self.uplink_subnets();
+        let subnets = subnets.filter_map(|(_, subnet, is_leased)| (!is_leased).then_some(subnet));
+        let routes = self.router.static_routes.iter().filter(|route| {
+            route.prefix.prefix_len() > 0
+                && !route.has_lease_distance()
+                && interfaces_of_route(route).any(|it| self.uplinks.contains(&it))
+        });
+        subnets.chain(routes.map(|it| it.prefix.trunc()))
+    }
+
+    /// The first next hop of `route` that is on an uplink.
+    pub(crate) fn uplink_hop(&self, route: &'a ServiceRoute) -> Option<&'a NextHop> {
+        next_hops_of(route)
+            .iter()
+            .find(|it| self.uplinks.contains(&it.via.giid))
+    }
+
+    /// A route of `routed` to a tunnel or an encrypted peer, whose sessions the uplinks of `route` would take over or
+    /// share without `direct true`.
+    pub(crate) fn encrypted_route_before(
+        &self,
+        routed: &RoutedService<'a>,
+        route: &ServiceRoute,
+    ) -> Option<&'a ServiceRoute> {
+        let (authority, tenants) = (self.valid.authority(), &route.options.tenants);
+        let priority = route_priority(authority, routed.service, route)?;
+        let is_preferred = |other: &&ServiceRoute| {
+            if !peers_of(other).is_empty() {
+                return other.options.priority <= priority && self.is_encrypted(routed.service);
+            }
+            let theirs = &other.options.tenants;
+            next_hops_of(other)
+                .iter()
+                .any(|it| self.router.is_tunnel(it.via.giid))
+                && (theirs == tenants || theirs.iter().any(|it| tenants.contains(it)))
+                && route_priority(authority, routed.service, other).is_some_and(|it| it <= priority)
+        };
+        let preferred = routed.routes.iter().copied().find(is_preferred);
+        preferred.filter(|_| !route.options.is_direct)
+    }
+
+    fn is_encrypted(&self, service: &Service) -> bool {
+        super::peers::is_encrypted(self.valid.authority(), self.router, service)
+    }
+
+    /// The other routers in the configuration that may be peers of this one, or of its peers.
+    fn other_sites(&self) -> impl Iterator<Item = Self> {
+        let others = self.valid.routers().iter().filter(|it| {
+            it.name_known_to_peers != self.router.name_known_to_peers
+                && !it.adjacencies.is_empty()
+                && !self.router.adjacencies.is_empty()
+        });
+        others.map(|it| Self::new(self.valid, it))
+    }
+
+    /// The peers that can use an encrypted service of this site, and whose networks the configuration does not name.
+    pub(crate) fn peers_with_unknown_clients(&self) -> BTreeSet<&'a Name> {
+        let (authority, router) = (self.valid.authority(), self.router);
+        let servers = self.services.iter().filter(|it| {
+            it.is_enabled
+                && it.routes.iter().any(|it| peers_of(it).is_empty())
+                && router
+                    .prefixes_of_service(it.service)
+                    .iter()
+                    .any(|it| it.prefix_len() > 0)
+                && self.is_encrypted(it.service)
+        });
+        let servers: Vec<_> = servers.map(|it| it.service).collect();
+        let serves_shared_keys = servers
+            .iter()
+            .any(|it| it.security_policy.is_some() || super::peers::is_tunnelled(authority, it));
+        let is_specific = |all: &[IpNet]| all.iter().any(|it| !is_internet_wide(*it));
+        let is_described = |peer: &Name| {
+            let mut sites = self.valid.routers().iter();
+            let mut services = self.services.iter();
+            router
+                .peers
+                .iter()
+                .any(|it| it.name == *peer && is_specific(&it.prefixes))
+                || sites.any(|it| it.name_known_to_peers == *peer && it.protocols.is_none())
+                || services
+                    .any(|it| it.has_peer(|it| it == peer) && is_specific(&it.service.addresses))
+        };
+        let mut peers: BTreeSet<_> = router.adjacencies.iter().map(|it| &it.peer).collect();
+        peers.retain(|it| {
+            (serves_shared_keys || !servers.is_empty() && router.has_public_key_of(it))
+                && !is_described(it)
+        });
+        peers
+    }
+
+    /// The addresses that the clients of peers may have.
+    fn peer_clients(&self, private: &RangeSet) -> RangeSet {
+        if !self.peers_with_unknown_clients().is_empty() {
+            let own = self.uplink_prefixes().filter(|it| !is_internet_wide(*it));
+            return RangeSet::of_prefixes(own).complement().union(private);
+        }
+        let routed = self.services.iter().filter(|it| it.has_peer(|_| true));
+        let mut all: Vec<_> = routed
+            .flat_map(|it| it.service.addresses.iter().copied())
+            .collect();
+        all.extend(self.router.peers.iter().flat_map(|it| &it.prefixes));
+        for Site { router, .. } in self.other_sites() {
+            all.extend(router.peers.iter().flat_map(|it| &it.prefixes));
+            let with_tenant = router.all_interfaces().filter(|it| it.tenant.is_some());
+            all.extend(with_tenant.flat_map(routable_subnets));
+        }
+        all.retain(|it| !is_internet_wide(*it));
+        RangeSet::of_prefixes(all).union(private)
+    }
+
+    /// Each leased subnet that overlaps a named private network, with its uplink and that network.
+    pub(crate) fn lease_collisions(&self) -> Vec<(&'a Name, IpNet, PrivateNetwork)> {
+        let leased = self.uplink_subnets().filter(|(_, subnet, is_leased)| {
+            *is_leased && subnet.prefix_len() < subnet.max_prefix_len()
+        });
+        let leased: BTreeSet<_> = leased.map(|(it, subnet, _)| (&it.name, subnet)).collect();
+        let mut networks = self.private_networks();
+        networks.retain(PrivateNetwork::is_named);
+        let private = self.addresses_of(networks.iter());
+        let collision = |(uplink, subnet): (&'a Name, IpNet)| {
+            let is_private = private.intersects(&RangeSet::of_prefixes([subnet]));
+            let network = networks
+                .iter()
+                .find(|it| is_private && overlap(it.prefix, subnet))?;
+            Some((uplink, subnet, network.clone()))
+        };
+        leased.into_iter().filter_map(collision).collect()
+    }
+}
+
+/// The interfaces of `router` that lead to the Internet or to peers. One with a tenant and neither source NAT nor a
+/// gateway is a LAN, even if a peer is on it.
+fn find_uplinks(router: &Router, services: &[RoutedService<'_>]) -> BTreeSet<Giid> {
+    let with_peers: BTreeSet<_> = router.adjacencies.iter().map(|it| it.via.giid).collect();
+    let faces_outside = |it: &&NetworkInterface| {
+        let has_gateway = it.addresses.iter().any(|it| it.gateway.is_some());
+        let has_peers = with_peers.contains(&it.giid);
+        it.source_nat
+            || it.egress_nat_pool.is_some()
+            || it.is_leased_uplink()
+            || has_gateway && has_peers
+            || it.tenant.is_none() && (has_gateway || has_peers)
     };
-    router
+    let mut all: BTreeSet<_> = router
         .all_interfaces()
-        .filter(is_wan)
+        .filter(faces_outside)
         .map(|it| it.giid)
-        .collect()
-}
-
-/// Whether `interface` has a gateway, a default route, or the next hop of a service for all addresses.
-fn leads_to_internet(valid: &Valid, router: &Router, interface: &NetworkInterface) -> bool {
-    let is_default_route = |it: &StaticRoute| {
-        is_internet_wide(it.prefix) && interfaces_of_route(it).any(|giid| giid == interface.giid)
-    };
-    let is_internet_service = |name: &Name| {
-        let services = valid
-            .authority()
-            .services
-            .iter()
-            .filter(|it| it.name == *name);
-        services
-            .flat_map(|it| &it.addresses)
-            .any(|it| is_internet_wide(*it))
-    };
-    interface.is_leased_uplink()
-        || interface.addresses.iter().any(|it| it.gateway.is_some())
-        || router.static_routes.iter().any(is_default_route)
-        || router.service_routes.iter().any(|route| {
-            matches!(&route.forwarding_method, ForwardingMethod::NextHops(hops) if hops.iter().any(|it| it.via.giid == interface.giid))
-                && route.options.dnat_address.is_none()
-                && is_internet_service(&route.service)
-        })
-}
-
-/// The subnets of the interfaces of `router` that are not on the WAN.
-pub(crate) fn inner_subnets(valid: &Valid, router: &Router) -> Vec<IpNet> {
-    let wan = wan_interfaces(valid, router);
-    let inner = router.all_interfaces().filter(|it| !wan.contains(&it.giid));
-    let addresses = inner.flat_map(|it| &it.addresses).map(|it| it.interface);
-    let routable = addresses.filter(|it| !super::is_link_local(it.ip));
-    routable.filter_map(|it| it.subnet()).collect()
-}
-
-/// The inner subnets of `router`, its delegated prefixes, and the prefixes of its static routes through inner interfaces.
-fn inner_prefixes(valid: &Valid, router: &Router) -> Vec<IpNet> {
-    let wan = wan_interfaces(valid, router);
-    let statics = router.static_routes.iter();
-    let statics = statics.filter(|it| interfaces_of_route(it).any(|giid| !wan.contains(&giid)));
-    let mut all = inner_subnets(valid, router);
-    all.extend(router.delegated_prefixes());
-    all.extend(
-        statics
-            .map(|it| it.prefix)
-            .filter(|it| !is_internet_wide(*it)),
-    );
+        .collect();
+    let defaults = router
+        .static_routes
+        .iter()
+        .filter(|it| is_internet_wide(it.prefix));
+    all.extend(defaults.flat_map(interfaces_of_route));
+    for routed in services {
+        let hops = routed.routes.iter().flat_map(|it| next_hops_of(it));
+        let hops = hops.filter(|it| it.nat_pool.is_some() || routed.is_internet_wide());
+        all.extend(hops.map(|it| it.via.giid));
+    }
+    all.retain(|it| !router.is_tunnel(*it));
     all
+}
+
+pub(crate) fn routable_subnets(interface: &NetworkInterface) -> impl Iterator<Item = IpNet> {
+    interface
+        .subnets()
+        .filter(|it| !super::is_link_local(it.addr()))
+}
+
+pub(crate) fn overlap(one: IpNet, other: IpNet) -> bool {
+    one.contains(&other) || other.contains(&one)
+}
+
+pub(crate) fn next_hops_of(route: &ServiceRoute) -> &[NextHop] {
+    match &route.forwarding_method {
+        ForwardingMethod::NextHops(hops) => hops,
+        ForwardingMethod::LearnedRoutes | ForwardingMethod::Peers(_) => &[],
+    }
 }
 
 pub(crate) fn interfaces_of_route(route: &StaticRoute) -> impl Iterator<Item = Giid> {
@@ -179,72 +328,4 @@ pub(crate) fn interfaces_of_route(route: &StaticRoute) -> impl Iterator<Item = G
 }
 
 #[cfg(test)]
-mod tests {
-    use session::policy::address_key;
-
-    use super::*;
-
-    const EXAMPLE: &str = include_str!("../../../proto/config/examples/peers-shared-key.conf");
-    const ENCRYPTED: &str = "service files security sites";
-    const HUB_LAN: &str = "router hub node a device-interface lan network-interface lan";
-
-    fn hub_networks(lines: &[&str]) -> SiteNetworks {
-        let mut text = EXAMPLE.replace("replace-me", &"5e".repeat(32));
-        text.extend(lines.iter().flat_map(|it| ["config authority ", it, "\n"]));
-        let valid = config::check(&text).unwrap();
-        compile(&valid, valid.router("hub").unwrap())
-    }
-
-    fn contains(set: &RangeSet, address: &str) -> bool {
-        set.contains(address_key(address.parse().unwrap()))
-    }
-
-    #[test]
-    fn clients_are_known_from_other_routers_and_prefixes_only_if_a_service_is_encrypted() {
-        assert!(hub_networks(&[]).peers_without_prefixes.is_empty());
-        let networks = hub_networks(&[ENCRYPTED]);
-        assert_eq!(networks.wan_interfaces, [Giid(2)].into());
-        assert!(contains(&networks.remote_addresses, "192.0.2.10"));
-        assert!(!contains(&networks.remote_addresses, "203.0.113.10"));
-        assert_eq!(networks.peers_without_prefixes, ["branch".into()].into());
-        assert!(networks.peers_with_unknown_networks.is_empty());
-
-        let prefixes = [
-            "router hub peer branch prefix 198.18.0.0/24",
-            "router hub peer branch prefix ::/0",
-        ];
-        let networks = hub_networks(&[&[ENCRYPTED][..], &prefixes].concat());
-        assert!(contains(&networks.remote_addresses, "198.18.0.10"));
-        assert!(!contains(&networks.remote_addresses, "2001:db8::1"));
-        assert!(networks.peers_without_prefixes.is_empty());
-    }
-
-    #[test]
-    fn public_prefix_is_local_if_its_service_has_public_servers_of_that_family() {
-        let networks = hub_networks(&[
-            ENCRYPTED,
-            "service files address 2001:db8:4::/64",
-            "service files address 2001:db8:5::/64",
-            "service files address 203.0.113.128/25",
-            &format!("{HUB_LAN} address 2001:db8:4::1 prefix-length 64"),
-        ]);
-        assert!(contains(&networks.local_addresses, "2001:db8:5::9"));
-        assert!(!contains(&networks.local_addresses, "203.0.113.200"));
-    }
-
-    #[test]
-    fn interface_with_peers_is_on_the_wan_unless_it_has_a_tenant() {
-        let adjacency = format!("{HUB_LAN} adjacency 198.19.0.2 twin");
-        let security = format!("{HUB_LAN} inter-router-security sites");
-        let networks = hub_networks(&[ENCRYPTED, &adjacency, &security]);
-        assert_eq!(networks.wan_interfaces, [Giid(1), Giid(2)].into());
-        assert_eq!(networks.peers_with_unknown_networks, ["twin".into()].into());
-        let networks = hub_networks(&[
-            ENCRYPTED,
-            &adjacency,
-            &security,
-            &format!("{HUB_LAN} tenant staff"),
-        ]);
-        assert_eq!(networks.wan_interfaces, [Giid(2)].into());
-    }
-}
+mod tests;

@@ -213,7 +213,7 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
         PolicyFinding::EncryptedToWan(name) => warning(
             &service(name),
             format!(
-                "it is encrypted, and router {router} has only routes that would send it to the WAN in the clear, so its traffic is dropped"
+                "its destinations are private, and router {router} has only routes that would send it to the WAN in the clear, so its traffic is dropped"
             ),
             "route it to a peer or into the site; if it is meant for the Internet, give its service-route a next-hop",
         ),

@@ -8,18 +8,19 @@ mod services;
 
 use std::collections::BTreeSet;
 
-use config::valid::{
-    Adjacency, ForwardingMethod, NetworkInterface, Peer, Router, Service, ServiceRoute,
-};
+use config::valid::{Adjacency, ForwardingMethod, Peer, Router, Service, ServiceRoute};
 use config::{Problem, Valid};
 use ipnet::IpNet;
 use types::Name;
+
+use crate::plan::site_networks::{Site, overlap, routable_subnets as subnets_of};
 
 /// Returns the warnings about the peers of `router`.
 pub(super) fn peering_warnings(valid: &Valid, router: &Router) -> Vec<Problem> {
     let mut review = PeeringReview {
         valid,
         router,
+        site: Site::new(valid, router),
         warnings: Vec::new(),
     };
     let peers: BTreeSet<_> = router.adjacencies.iter().map(|it| &it.peer).collect();
@@ -32,14 +33,15 @@ pub(super) fn peering_warnings(valid: &Valid, router: &Router) -> Vec<Problem> {
     for service in &valid.authority().services {
         review.check_forward_of_peer_ports(service);
         review.check_service(service);
+        review.check_resolvers(service);
     }
-    review.check_encrypted_services();
     review.warnings
 }
 
 struct PeeringReview<'a> {
     valid: &'a Valid,
     router: &'a Router,
+    site: Site<'a>,
     warnings: Vec<Problem>,
 }
 
@@ -105,16 +107,8 @@ fn local_routes_of<'a>(
     routes_of(router, service).filter(|it| peers_of_route(it).is_empty())
 }
 
-fn subnets_of(interface: &NetworkInterface) -> impl Iterator<Item = IpNet> {
-    let addresses = interface.addresses.iter().map(|it| it.interface);
-    let routable = addresses.filter(|it| !crate::plan::is_link_local(it.ip));
-    routable.filter_map(|it| it.subnet())
-}
-
 fn overlaps_any(prefix: IpNet, others: &[IpNet]) -> bool {
-    others
-        .iter()
-        .any(|it| it.contains(&prefix) || prefix.contains(it))
+    others.iter().any(|it| overlap(*it, prefix))
 }
 
 #[cfg(test)]

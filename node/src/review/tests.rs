@@ -1,8 +1,8 @@
 //! Reviews of changes to the example configurations.
 
 mod delegation;
+mod egress;
 mod matrix;
-mod tunnel_bypass;
 
 use super::*;
 
@@ -543,10 +543,9 @@ fn services_with_shadowed_access_policies_or_wrong_routes_cause_warnings() {
         &[by_fibre],
     ]
     .concat();
-    assert_only_problem(
-        &review_office_change(&inner),
-        &["service partner", "leads to an uplink"],
-    );
+    let problems = review_office_change(&inner).problems;
+    assert!(problems[0].is_error() && problems[0].reason.contains("interface servers"));
+    assert!(problems[1].reason.contains("leads to an uplink") && problems.len() == 2);
     let unrouted = [
         &["service partner address 2001:db8:99::/48"],
         &partner[1..],

@@ -222,8 +222,8 @@ fn explain_silent_next_hop(ctx: &NodeView, trace: &Trace, egress: &str) -> Strin
 
 fn explain_unencrypted_wan_drop(key: &FlowKey) -> String {
     format!(
-        "The packet would cross the WAN in the clear, and it goes to an encrypted service or may be the reply of one.\n\
-         Route {} to a peer or into the site. An encrypted service that is meant for the Internet needs a next-hop.",
+        "The packet would leave by an uplink in the clear. It is for or from a private network, belongs to a tunnel or a peer, or may be an encrypted server's reply.\n\
+         Route {} to its tunnel or peer, or into the site. To place a part of a private network on an uplink, add a static-route for it.",
         key.dst.ip
     )
 }

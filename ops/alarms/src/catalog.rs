@@ -176,6 +176,12 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show dhcp' for the reason, and check the provider's equipment.",
     },
     AlarmDefinition {
+        kind: "lease-overlaps-private-network", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (1, 1),
+        cause: "An uplink has leased a subnet that overlaps an inner network, or one behind a tunnel or a peer.",
+        impact: "The addresses stay private, so the provider's hosts and resolvers among them cannot be reached.",
+        next_step: "Give the modem another subnet, or place a smaller subnet on the uplink with a static-route.",
+    },
+    AlarmDefinition {
         kind: "delegated-subnet-unusable", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (1, 1),
         cause: "A subnet-id does not fit the delegated prefix, or its subnet is already in use.",
         impact: "The interface gets no IPv6 subnet from that uplink.",

@@ -392,7 +392,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<(), DropReason> {
         let (attributes, is_required) = (&metadata.attributes, self.is_encrypted_service(service));
         let is_encrypted = attributes.is_payload_encrypted;
-        let agrees = if self.is_key_pair_peer(&metadata.path.plan.peer) {
+        let agrees = if !is_encrypted && self.must_peer_tunnel(&metadata.path.plan.peer, service) {
+            false
+        } else if self.is_key_pair_peer(&metadata.path.plan.peer) {
             is_encrypted || !is_required
         } else if attributes.service == Some(service.as_str()) {
             is_required == (is_encrypted && attributes.tunnelled_flag.is_none())

@@ -2,7 +2,7 @@
 
 use session::table::Session;
 use svr::waypoint::is_virtual;
-use types::FlowKey;
+use types::{FlowKey, Name};
 use wire::svr::Capabilities;
 
 use crate::peers::PathSnapshot;
@@ -25,8 +25,11 @@ pub(super) enum Carriage {
 pub(super) enum EncryptionReason {
     /// Its service has a `security`.
     Service,
-    /// It has been on a path that could not translate it. A session never returns to translation.
+    /// It is encrypted with the path's keys: because of its service, or because it has been on a path that could not
+    /// translate it. A session never returns to translation.
     Tunnel,
+    /// It is tunnelled if the path's peer has a key pair.
+    KeyPair,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -37,6 +40,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         context: &FlowKey,
         encryption: Option<EncryptionReason>,
     ) -> Option<Carriage> {
+        let encryption = if encryption == Some(EncryptionReason::KeyPair) {
+            let has_key_pair = path.plan.security.uses_key_pair();
+            has_key_pair.then_some(EncryptionReason::Tunnel)
+        } else {
+            encryption
+        };
         // The datagrams may be replies of an encrypted session that this router has lost.
         let may_be_secret = encryption.is_none()
             && context.protocol == types::Protocol::UDP
@@ -65,11 +74,35 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Why `session` must be encrypted; `None` if it need not be.
     pub(super) fn encryption_reason(&self, session: &Session) -> Option<EncryptionReason> {
-        if self.is_encrypted_service(session.service()) {
+        self.encryption_of_service(session.service(), session.is_encrypted())
+    }
+
+    /// Why a session of `service` must be encrypted. `was_encrypted` says whether its packets have been so far.
+    pub(super) fn encryption_of_service(
+        &self,
+        service: &Name,
+        was_encrypted: bool,
+    ) -> Option<EncryptionReason> {
+        let plan = &self.env.topology.plan.svr_peers;
+        if self.is_encrypted_service(service) {
             Some(EncryptionReason::Service)
+        } else if was_encrypted || plan.tunnelled_services.contains(service) {
+            Some(EncryptionReason::Tunnel)
         } else {
-            session.is_encrypted().then_some(EncryptionReason::Tunnel)
+            let is_listed = plan.key_pair_services.contains(service);
+            is_listed.then_some(EncryptionReason::KeyPair)
         }
+    }
+
+    /// Whether `peer` must tunnel its sessions of `service`. Before cluster version 18 it need not, so that the sites can
+    /// be upgraded in any order.
+    pub(super) fn must_peer_tunnel(&self, peer: &Name, service: &Name) -> bool {
+        self.env.shared.has_cluster_version_18()
+            && match self.encryption_of_service(service, false) {
+                Some(EncryptionReason::Tunnel) => true,
+                Some(EncryptionReason::KeyPair) => self.is_key_pair_peer(peer),
+                Some(EncryptionReason::Service) | None => false,
+            }
     }
 
     /// Whether `session` needs new waypoints on its own `path`, because of what the peer has announced since the session

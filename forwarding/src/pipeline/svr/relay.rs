@@ -19,7 +19,6 @@ use wire::icmp::{self, ErrorCause};
 use wire::packet::parse;
 use wire::{Frame, Payload, rewrite};
 
-use super::carriage::EncryptionReason;
 use super::encapsulate::{original_tcp_header, verify_checksum};
 use crate::io::port::Offload;
 use crate::pipeline::ingress::check_source_not_martian;
@@ -252,7 +251,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::SessionAwaited);
         }
         // What has arrived encrypted leaves encrypted, even if this router's service has no `security`.
-        let tunnel = session.is_encrypted().then_some(EncryptionReason::Tunnel);
+        let was_encrypted = session.is_encrypted();
         self.make_room_for_onward_leg(&context)?;
         // The eviction may have taken the responder leg itself.
         let origin = self.origin_of_relayed_flow(&context);
@@ -263,8 +262,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::NoRoute);
         };
         let preference = origin.peers().without_origin(preference);
-        let is_encrypted = self.is_encrypted_service(verdict.service);
-        let encryption = is_encrypted.then_some(EncryptionReason::Service).or(tunnel);
+        let encryption = self.encryption_of_service(verdict.service, was_encrypted);
         let setup =
             self.setup_initiator_session(&context, &preference, encryption, origin.reverse)?;
         let is_in_udp = setup.reverse.protocol == Protocol::UDP;

@@ -28,10 +28,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         interface: &Interface,
         key: &FlowKey,
         preference: &PathPreference,
-        encrypted: bool,
+        service: &types::Name,
     ) -> Result<SessionSetup, DropReason> {
         let reverse = self.env.decider().strict_rpf_hop(interface, key)?;
-        let encryption = encrypted.then_some(EncryptionReason::Service);
+        let encryption = self.encryption_of_service(service, false);
         self.setup_initiator_session(key, preference, encryption, reverse)
     }
 
@@ -115,14 +115,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .for_session(peers)
             .decide_svr_flow(from, &context, current)
             .ok()?;
+        let peering = &session.svr_state()?.peering;
         let encrypts = self.is_encrypted_service(verdict.service);
         let is_unchanged = if encrypts {
             session.is_encrypted() && verdict.service == session.service()
+        } else if session.is_encrypted() {
+            is_multiplexed_session(session) || self.is_key_pair_peer(&peering.peer)
         } else {
-            let peer = session.svr_state().map(|it| &it.peering.peer);
-            !session.is_encrypted()
-                || is_multiplexed_session(session)
-                || peer.is_some_and(|it| self.is_key_pair_peer(it))
+            // The initiator moves its session into a tunnel.
+            peering.end == SvrRole::Initiator && verdict.service == session.service()
+                || !self.must_peer_tunnel(&peering.peer, verdict.service)
         };
         is_unchanged.then_some((verdict, delivery))
     }

@@ -1,7 +1,6 @@
 //! Traffic of an encrypted service without its session, route or peer. Both sites also have Internet access, and
 //! `TestNetwork` checks that no frame on the WAN contains `MUST_BE_ENCRYPTED_PAYLOAD`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
@@ -84,12 +83,15 @@ fn policy_of(services: Vec<ServiceInput>) -> Policy {
     })
 }
 
-/// What a hub knows if the configuration names the clients' network.
+/// What a router knows if the configuration names the networks of both sites.
 fn configured_clients() -> SiteNetworks {
+    let clients = addresses("192.0.2.0/24");
     SiteNetworks {
-        wan_interfaces: [Giid(2)].into(),
-        local_addresses: addresses(SERVERS),
-        remote_addresses: addresses("192.0.2.0/24"),
+        uplinks: [Giid(2)].into(),
+        private: clients
+            .union(&addresses(SERVERS))
+            .union(&addresses(ROUTED_SERVERS)),
+        peer_clients: Some(clients),
         ..SiteNetworks::default()
     }
 }
@@ -97,9 +99,8 @@ fn configured_clients() -> SiteNetworks {
 /// What a hub knows if the branch is only an adjacency.
 fn unknown_clients() -> SiteNetworks {
     SiteNetworks {
-        remote_addresses: RangeSet::default(),
-        peers_without_prefixes: ["branch".into()].into(),
-        peers_with_unknown_networks: ["branch".into()].into(),
+        private: addresses(SERVERS),
+        peer_clients: Some(RangeSet::all()),
         ..configured_clients()
     }
 }
@@ -152,14 +153,10 @@ fn sites_with_internet(hub_networks: SiteNetworks) -> TestNetwork {
         &[SERVERS, ROUTED_SERVERS],
         ServiceRouting::SvrPeers(to_peer("hub")),
     );
-    let networks = SiteNetworks {
-        wan_interfaces: [Giid(2)].into(),
-        ..SiteNetworks::default()
-    };
     commit(
         &mut world.branch,
         policy_of(vec![remote, internet()]),
-        networks,
+        configured_clients(),
     );
     commit_on_hub(&mut world, vec![local_files(), internet()], hub_networks);
     world
@@ -229,7 +226,7 @@ fn replies_without_a_session_reach_neither_the_internet_service_nor_an_allow_rul
     assert_replies_are_refused(&mut world.hub);
     assert!(server_reaches(&mut world.hub, INTERNET_HOST));
     let connection = from_server_to(CLIENT).tcp((50_000, 22), SYN, 1, 0, b"");
-    world.hub.assert_forwarded(DMZ, connection);
+    assert_eq!(world.hub.receive(DMZ, connection), REFUSED);
 
     let allow_all = Firewall::new(vec![FirewallRule::new(
         10,
@@ -248,28 +245,7 @@ fn replies_without_a_session_reach_neither_the_internet_service_nor_an_allow_rul
 }
 
 #[test]
-fn both_nodes_remember_the_clients_of_a_peer_without_prefixes() {
-    let mut world = sites_with_internet(unknown_clients());
-    assert!(server_reaches(&mut world.hub, CLIENT) && !server_reaches(&mut world.hub, "10.1.1.1"));
-    start_stream(&mut world);
-    world.hub.start_batch();
-    world.hub.revalidate();
-    assert_eq!(
-        world.hub.session_count(),
-        1,
-        "the clear session to the client has ended"
-    );
-    let standby = world.hub.peer_after_takeover();
-    let expected = BTreeMap::from([("192.0.2.0/24".parse().unwrap(), "branch".into())]);
-    assert_eq!(standby.shared.seen_client_networks.cloned(), expected);
-
-    world.hub.session_count_after_seconds(600);
-    assert_replies_are_refused(&mut world.hub);
-    assert!(server_reaches(&mut world.hub, INTERNET_HOST));
-}
-
-#[test]
-fn hub_that_knows_no_client_holds_its_servers_datagrams_while_the_peer_resends() {
+fn hub_that_knows_no_client_sends_no_possible_reply_to_the_wan() {
     let mut world = sites_with_internet(unknown_clients());
     start_stream(&mut world);
     world.restart_hub();
@@ -278,13 +254,23 @@ fn hub_that_knows_no_client_holds_its_servers_datagrams_while_the_peer_resends()
         vec![local_files(), internet()],
         unknown_clients(),
     );
-    assert_eq!(
-        world.hub.receive(DMZ, reply()),
-        Err(DropReason::SessionAwaited)
-    );
+    assert_replies_are_refused(&mut world.hub);
     world.run_for_ms(1_500);
     single_frame(world.send_from_server(reply()));
-    assert!(server_reaches(&mut world.hub, INTERNET_HOST));
+    assert!(!server_reaches(&mut world.hub, INTERNET_HOST));
+    let connection = from_server_to(INTERNET_HOST).tcp((50_000, 22), SYN, 1, 0, b"");
+    world.hub.assert_forwarded(DMZ, connection);
+}
+
+#[test]
+fn peer_opens_no_encrypted_session_from_an_unknown_network() {
+    let mut world = sites_with_internet(SiteNetworks {
+        peer_clients: Some(addresses("198.18.9.0/24")),
+        ..configured_clients()
+    });
+    let request = client_to_server().udp(CLIENT_PORT, 19, SECRET);
+    assert!(world.send_from_client(request).is_empty());
+    assert!(world.hub.drop_count(DropReason::PeerClaimDenied) > 0);
 }
 
 #[test]
@@ -295,6 +281,7 @@ fn commit_that_encrypts_a_service_ends_its_clear_sessions_and_their_offload() {
     let svr_peers = world.sites.hub_plan().svr_peers;
     world.hub.reconfigure(Plan {
         svr_peers,
+        site_networks: Arc::default(),
         ..encrypted.clone()
     });
     world.hub.start_batch();
@@ -363,52 +350,30 @@ fn decrypted_packets_wait_for_a_withdrawn_route_with_or_without_source_nat() {
     }
 }
 
-/// Whether a hub with the encrypted `service` sends a client's packet for `host` on to its gateway.
-fn hub_passes_to_internet(service: ServiceInput, host: &str, has_source_nat: bool) -> bool {
-    let mut world = sites_with_internet(configured_clients());
-    let remote = ServiceInput {
-        routing: ServiceRouting::SvrPeers(to_peer("hub")),
-        ..service.clone()
-    };
-    commit(
-        &mut world.branch,
-        policy_of(vec![remote]),
-        SiteNetworks::default(),
-    );
-    let mut plan = world.hub.topology.plan.clone();
-    plan.interfaces[1].is_source_nat_enabled = has_source_nat;
-    // The WAN's own subnet stands for public addresses beyond the gateway.
-    let mut fib = Fib::clone(&plan.fib);
-    fib.set("203.0.113.0/24".parse().unwrap(), None);
-    world.hub.reconfigure(Plan {
-        fib: Arc::new(fib),
-        ..plan
-    });
-    commit_on_hub(&mut world, vec![service], configured_clients());
-    world.send_from_client(frame_from_client(host).udp(CLIENT_PORT, 19, b"for the Internet"));
-    let mut from_hub = world.svr_session_frames.iter().filter(|it| !it.to_hub);
-    from_hub.any(|it| payload_of(&it.frame) == b"for the Internet")
-}
-
 #[test]
-fn service_that_is_meant_for_the_internet_leaves_the_hub() {
-    let by_fib = |prefix| files(&[prefix], ServiceRouting::Fib);
-    for has_source_nat in [true, false] {
-        let passes = |service, host| hub_passes_to_internet(service, host, has_source_nat);
-        assert!(passes(by_fib("0.0.0.0/0"), INTERNET_HOST));
-        assert!(!passes(by_fib("0.0.0.0/0"), "10.1.1.1"));
-        assert!(passes(
-            files(&[ROUTED_SERVERS], via_wan_next_hop()),
-            ROUTED_SERVER
-        ));
-        assert_eq!(
-            passes(by_fib("203.0.113.128/25"), "203.0.113.200"),
-            has_source_nat
-        );
-        assert!(
-            !passes(by_fib("198.51.100.0/23"), "198.51.101.9"),
-            "a part of the prefix is local"
-        );
+fn hub_passes_a_peers_flow_to_the_wan_unless_its_destination_is_private() {
+    for routing in [ServiceRouting::Fib, via_wan_next_hop()] {
+        for (host, is_passed) in [(INTERNET_HOST, true), (ROUTED_SERVER, false)] {
+            let mut world = sites_with_internet(configured_clients());
+            let remote = files(&["0.0.0.0/0"], ServiceRouting::SvrPeers(to_peer("hub")));
+            commit(
+                &mut world.branch,
+                policy_of(vec![remote]),
+                SiteNetworks::default(),
+            );
+            let local = files(&["0.0.0.0/0"], routing.clone());
+            commit_on_hub(&mut world, vec![local], configured_clients());
+            world.send_from_client(frame_from_client(host).udp(
+                CLIENT_PORT,
+                19,
+                b"for the Internet",
+            ));
+            let mut from_hub = world.svr_session_frames.iter().filter(|it| !it.to_hub);
+            assert_eq!(
+                from_hub.any(|it| payload_of(&it.frame) == b"for the Internet"),
+                is_passed
+            );
+        }
     }
 }
 
@@ -429,7 +394,7 @@ fn clients_packets_stay_off_the_uplink_without_peer_or_route() {
             .with_peer_routes([("files".into(), peers)].into())
     };
     let unrouted = ServiceRouting::ServiceRoutes(session::policy::ServiceRouteSet::default());
-    let policies = [
+    let policies = vec![
         Policy::clone(&world.branch.topology.plan.policy),
         policy_of(vec![files(&[SERVERS], unrouted), internet()]),
         with_fallback(ServiceRouting::Fib),
@@ -490,7 +455,7 @@ fn one_armed_router_forwards_no_icmp_about_an_encrypted_service() {
     commit_on_hub(
         &mut world,
         vec![files(&["203.0.113.9/32"], ServiceRouting::Fib), internet()],
-        configured_clients(),
+        unknown_clients(),
     );
     let server = FrameBuilder::new(CLIENT_MAC, WAN_VIRTUAL_MAC, SERVER, CLIENT);
     let error = server.icmp(
@@ -540,6 +505,23 @@ fn routers_own_traffic_reaches_the_internet_and_leased_resolvers_but_no_encrypte
     );
 }
 
+/// The conditions that match only the server's datagrams to `host` between these ports.
+fn datagram_match(host: &str, (from, to): (u16, u16)) -> FlowMatch {
+    let mut flow = FlowMatch::default();
+    let only = |value: u128| Arc::new(RangeSet::from((value, value)));
+    flow.source
+        .include
+        .push(Arc::new(addresses(&format!("{DMZ_HOST}/32"))));
+    flow.destination
+        .include
+        .push(Arc::new(addresses(&format!("{host}/32"))));
+    flow.source_port.include.push(only(from.into()));
+    flow.transport
+        .include
+        .push(only(transport_key(Protocol::UDP, to)));
+    flow
+}
+
 #[test]
 fn policy_analysis_and_pipeline_refuse_the_same_flows() {
     let mut world = sites_with_internet(configured_clients());
@@ -550,7 +532,11 @@ fn policy_analysis_and_pipeline_refuse_the_same_flows() {
         }],
         ..local_files()
     };
-    commit_on_hub(&mut world, vec![port_19, internet()], configured_clients());
+    let networks = SiteNetworks {
+        private: addresses(ROUTED_SERVERS),
+        ..configured_clients()
+    };
+    commit_on_hub(&mut world, vec![port_19, internet()], networks);
     let input = AnalysisInput {
         topology: Topology::new(world.hub.topology.plan.clone(), &[SERVER_MAC; 3]),
         routing: Routing::default(),
@@ -566,7 +552,7 @@ fn policy_analysis_and_pipeline_refuse_the_same_flows() {
         (CLIENT, (20, 19), true),
         (INTERNET_HOST, (19, 20), true),
         (ROUTED_SERVER, (20, 19), false),
-        (ROUTED_SERVER, (20, 20), true),
+        (ROUTED_SERVER, (20, 20), false),
     ] {
         let outcome = world
             .hub
@@ -579,19 +565,7 @@ fn policy_analysis_and_pipeline_refuse_the_same_flows() {
                 REFUSED
             }
         );
-        let (mut flow, only) = (FlowMatch::default(), |value: u128| {
-            Arc::new(RangeSet::from((value, value)))
-        });
-        flow.source
-            .include
-            .push(Arc::new(addresses(&format!("{DMZ_HOST}/32"))));
-        flow.destination
-            .include
-            .push(Arc::new(addresses(&format!("{host}/32"))));
-        flow.source_port.include.push(only(from.into()));
-        flow.transport
-            .include
-            .push(only(transport_key(Protocol::UDP, to)));
+        let flow = datagram_match(host, (from, to));
         let expected = if is_allowed {
             ExpectedDelivery::Always
         } else {
@@ -611,9 +585,8 @@ fn an_uplinks_subnet_does_not_take_the_addresses_of_another_site() {
     let policy = policy_of(vec![files(&[CLASHING], ServiceRouting::Fib), internet()])
         .with_peer_routes([("files".into(), peers)].into());
     let networks = SiteNetworks {
-        wan_interfaces: [Giid(2)].into(),
-        remote_addresses: addresses(CLASHING),
-        encrypted_addresses: addresses(CLASHING),
+        uplinks: [Giid(2)].into(),
+        private: addresses(CLASHING),
         ..SiteNetworks::default()
     };
     commit(&mut world.branch, policy, networks);

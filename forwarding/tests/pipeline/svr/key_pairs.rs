@@ -454,3 +454,65 @@ fn sessions_survive_the_change_from_a_shared_key_to_key_pairs() {
     let outage = network.ms_until_traffic_flows(BOTH);
     assert!(outage <= 5 * ROUND_TRIP_MS, "{outage} ms");
 }
+
+/// Lets `router` encrypt the service `files` for its key-pair peers, as a plan does by default.
+fn encrypt_by_default(router: &mut TestBench) {
+    let mut plan = router.topology.plan.clone();
+    std::sync::Arc::make_mut(&mut plan.svr_peers)
+        .key_pair_services
+        .insert("files".into());
+    router.reconfigure(plan);
+}
+
+fn key_pairs_without_security() -> TestNetwork {
+    let mut world = TestNetwork::new(SiteSettings {
+        payload_secrets: Vec::new(),
+        ..sites_with_key_pairs()
+    });
+    world.run_for_ms(1_000);
+    world
+}
+
+#[test]
+fn upgraded_initiator_encrypts_new_and_open_sessions_for_a_responder_without_the_default() {
+    let mut world = key_pairs_without_security();
+    let seen = world.connect(40_000);
+    assert!(!world.svr_session_frames.is_empty());
+    encrypt_by_default(&mut world.branch);
+    world.run_for_ms(500);
+    // TCP moves with its next segment.
+    world.send_from_client(client_segment(40_000, super::world::ACK, b""));
+    assert!(world.connection_works(40_000, seen));
+    world.connect(40_001);
+    for port in [40_000, 40_001] {
+        let segment = client_segment(port, super::world::ACK, MUST_BE_ENCRYPTED_PAYLOAD);
+        assert_eq!(
+            payload_of(&world.send_from_client(segment)[0]),
+            MUST_BE_ENCRYPTED_PAYLOAD
+        );
+    }
+}
+
+#[test]
+fn upgraded_responder_refuses_clear_text_from_cluster_version_18() {
+    let mut world = key_pairs_without_security();
+    world
+        .hub
+        .shared
+        .set_cluster_version(types::ClusterVersion::V17);
+    encrypt_by_default(&mut world.hub);
+    world.run_for_ms(500);
+    let seen = world.connect(40_000);
+    assert!(world.connection_works(40_000, seen));
+
+    world
+        .hub
+        .shared
+        .set_cluster_version(types::ClusterVersion::V18);
+    assert!(
+        world
+            .send_from_client(client_segment(40_001, SYN, b""))
+            .is_empty()
+    );
+    assert!(world.hub.drop_count(DropReason::EncryptionMismatch) > 0);
+}

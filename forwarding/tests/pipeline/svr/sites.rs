@@ -224,6 +224,7 @@ impl SiteSettings {
             router_name: router.into(),
             lost_session_detection: self.lost_session_detection,
             paths: paths.map(path).map(Arc::new).into(),
+            ..svr::Plan::default()
         })
     }
 }

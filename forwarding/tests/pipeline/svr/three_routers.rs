@@ -118,6 +118,11 @@ impl Setup {
             policy: Arc::new(sites_policy(site, &peers_of(site), "staff")),
             fib: Arc::new(fib),
             svr_peers: Arc::new(self.svr_plan(site)),
+            site_networks: Arc::new(forwarding::model::site_networks::SiteNetworks {
+                uplinks: [Giid(2)].into(),
+                private: session::policy::RangeSet::of_prefixes(HOSTS.map(|it| ip(it).into())),
+                ..Default::default()
+            }),
             ..plan
         }
     }

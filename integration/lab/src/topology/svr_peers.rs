@@ -196,6 +196,16 @@ pub fn branch_config(router: &str, sides: &[Side], options: SvrOptions) -> Strin
     text
 }
 
+/// Tells the hub the branch's networks. A disabled service names them, because release `dae33d6f` has no `peer prefix`.
+const BRANCH_NETWORKS_CONFIG: &str = "\
+config authority service clients enabled false
+config authority service clients scope public
+config authority service clients address 192.0.2.0/24
+config authority service clients address 2001:db8:1::/64
+config authority router hub service-route clients service-name clients
+config authority router hub service-route clients peer branch peer branch
+";
+
 fn hub_config(options: SvrOptions) -> String {
     let mut text = authority_config(options);
     let router = "config authority router hub";
@@ -212,6 +222,9 @@ fn hub_config(options: SvrOptions) -> String {
          {router} service-route files service-name files\n\
          {router} service-route files use-learned-routes true"
     );
+    if options.encrypted {
+        text += BRANCH_NETWORKS_CONFIG;
+    }
     let of =
         |device| format!("{router} node hub device-interface {device} network-interface {device}");
     for (device, id) in [("lan0", 1), ("net0", 2), ("net1", 3)] {

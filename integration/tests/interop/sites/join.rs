@@ -73,7 +73,11 @@ pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
     ensure!(running_config(&first)? == first_config, "b1 has changed");
     // This also sends a datagram from each site to the Internet.
     captures.iter_mut().try_for_each(|it| it.finish(&network))?;
+    check_removal_of_last_peer(&second)
+}
 
+/// The `second` branch keeps the hub's addresses private, until its service is deleted.
+fn check_removal_of_last_peer(second: &Router) -> Result<()> {
     let removal = second.run_cli("peer remove hub-198-51-100-2")?;
     removal.expect_success("is committed")?;
     second

@@ -42,12 +42,13 @@ router pair routing default-instance static-route 0.0.0.0/0 1 next-hop 203.0.113
 router pair routing default-instance static-route ::/0 1 next-hop 2001:db8:2::10
 ";
 
-/// A service with a next hop, as `tandem setup` writes it, and the one rule that a tunnel then needs.
+/// A service with a next hop, as `tandem setup` writes it, and the lines that a tunnel with a routing protocol then needs.
 const UPLINK_SERVICE_AND_RULE: &str = "\
 service wide address 128.0.0.0/1
 service wide access-policy lan permission allow
 router pair service-route wide service-name wide
 router pair service-route wide next-hop NODE wan interface wan
+router pair service-route wide direct true
 firewall rule 50 destination 198.18.5.0/24
 firewall rule 50 action allow
 ";

@@ -29,7 +29,7 @@ use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
-use crate::review::{problem_lines, review_config};
+use crate::review::{lease_conflicts, problem_lines, review_config};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{config_replication_span, config_validation_span};
@@ -150,11 +150,16 @@ fn add_policy_warnings_and_diff(
     let (state, cache) = (&proposal.committed_state, &ctx.config_cache);
     let base = validated_revision(state, proposal.base_revision, cache);
     let review = review_config(base.as_deref(), next, Some(&ctx.identity.router));
-    let errors = review.problems.iter().filter(|it| it.is_error());
+    let conflicts = lease_conflicts(next, &ctx.identity.router, &ctx.running_config.get().leases);
+    let errors = review
+        .problems
+        .iter()
+        .chain(&conflicts)
+        .filter(|it| it.is_error());
     let errors: Vec<_> = errors.map(ToString::to_string).collect();
     if !errors.is_empty() {
         return Err(refused(&format!(
-            "the configuration fails its assertions, and nothing was changed:\n{}",
+            "the configuration fails its review, and nothing was changed:\n{}",
             errors.join("\n")
         )));
     }

@@ -12,7 +12,7 @@ use types::Revision;
 use super::history::{history_record, parse_config_record, validated_revision};
 use super::proposal::{apply_edits, config_change_rows, conflict_rows};
 use crate::process::format::refused;
-use crate::review::review_config;
+use crate::review::{lease_conflicts, review_config};
 use crate::status::NodeView;
 
 pub(crate) fn preview_config(
@@ -55,6 +55,8 @@ pub(crate) fn preview_config(
             is_changed.then(|| validated_revision(state, Revision(reply.base), &ctx.config_cache));
         let found = review_config(old.flatten().as_deref(), &valid, Some(&ctx.identity.router));
         (reply.access, problems) = (found.access_changes, problems.with_problems(found.problems));
+        let leases = &ctx.running_config.get().leases;
+        problems = problems.with_problems(lease_conflicts(&valid, &ctx.identity.router, leases));
     }
     reply.problems = problems.listed().iter().map(config_problem_row).collect();
     Ok(reply)

@@ -6,7 +6,7 @@ use types::peering::{MIN_WAYPOINT_PORT_COUNT, PeerConnectivity};
 use wire::svr::PORT;
 
 use super::{PeeringReview, adjacencies_to, overlaps_any, peer_entry, routes_of, subnets_of};
-use crate::plan::site_networks::inner_subnets;
+use crate::plan::site_networks::Site;
 
 /// The lowest waypoint port without a `port-range`.
 const FIRST_WAYPOINT_PORT: u16 = 16_384;
@@ -33,7 +33,7 @@ impl<'a> PeeringReview<'a> {
             .into_iter()
             .flat_map(|it| &it.prefixes);
         for prefix in prefixes {
-            let subnets = inner_subnets(self.valid, self.router);
+            let subnets = inner_subnets(&self.site);
             if let Some(subnet) = subnets.iter().find(|it| it.contains(prefix)) {
                 self.warn(
                     &subject,
@@ -149,8 +149,8 @@ impl<'a> PeeringReview<'a> {
             return;
         }
         let (own, theirs) = (
-            inner_subnets(self.valid, router),
-            inner_subnets(self.valid, other),
+            inner_subnets(&self.site),
+            inner_subnets(&Site::new(self.valid, other)),
         );
         let interfaces = router.all_interfaces().filter(|it| it.tenant.is_some());
         let interfaces = interfaces.filter(|it| {
@@ -238,4 +238,8 @@ fn port_ranges(service: &Service, protocol: TransportProtocol) -> impl Iterator<
         .flat_map(|it| &it.ports)
         .map(|it| (it.first, it.last));
     ranges.chain(has_all.then_some((0, u16::MAX)))
+}
+
+fn inner_subnets(site: &Site<'_>) -> Vec<ipnet::IpNet> {
+    site.inner_subnets().map(|(_, subnet)| subnet).collect()
 }

@@ -16,7 +16,6 @@ use super::{
     subnets_of,
 };
 use crate::plan::policy::compile_access_rule;
-use crate::plan::site_networks::wan_interfaces;
 
 /// The smallest IPv4 path MTU that carries an IPv6 packet of 1,280 bytes.
 const MIN_MTU_FOR_IPV6_OVER_IPV4: u16 = 1_353;
@@ -79,7 +78,7 @@ impl<'a> PeeringReview<'a> {
         if local_routes_of(self.router, service).next().is_some() {
             return;
         }
-        let wan = wan_interfaces(self.valid, self.router);
+        let wan = self.site.uplinks.clone();
         let inner = self
             .router
             .all_interfaces()
@@ -146,7 +145,7 @@ impl<'a> PeeringReview<'a> {
         service: &Service,
         (other, entry): (&Name, &Peer),
     ) {
-        let wan = wan_interfaces(self.valid, self.router);
+        let wan = self.site.uplinks.clone();
         let inner = self
             .router
             .all_interfaces()
@@ -239,7 +238,7 @@ impl<'a> PeeringReview<'a> {
                 }
                 continue;
             }
-            let wan = wan_interfaces(self.valid, router);
+            let wan = &self.site.uplinks;
             let reached = router.all_interfaces().filter(|it| {
                 if wan.contains(&it.giid) {
                     is_internet

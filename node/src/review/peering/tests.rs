@@ -5,8 +5,8 @@ use crate::review::review_config;
 const EXAMPLE: &str = include_str!("../../../../proto/config/examples/peers-shared-key.conf");
 const ENCRYPTED: &str = "service files security sites";
 
-/// The warnings of the review, after the edits `lines`. `BRANCH-WAN` and the like stand for the network-interfaces.
-fn warnings_with(lines: &[&str]) -> Vec<String> {
+/// The example after the edits `lines`. `BRANCH-WAN` and the like stand for the network-interfaces.
+fn config_with(lines: &[&str]) -> config::Valid {
     let mut candidate = config::parse(&EXAMPLE.replace("replace-me", &"5e".repeat(32))).unwrap();
     for line in lines {
         let mut line = line.strip_prefix("delete ").map_or_else(
@@ -27,7 +27,11 @@ fn warnings_with(lines: &[&str]) -> Vec<String> {
             .apply(&config::edit::Edit::read(&line).unwrap())
             .unwrap();
     }
-    let problems = review_config(None, &candidate.validate().unwrap(), None).problems;
+    candidate.validate().unwrap()
+}
+
+fn warnings_with(lines: &[&str]) -> Vec<String> {
+    let problems = review_config(None, &config_with(lines), None).problems;
     problems.iter().map(ToString::to_string).collect()
 }
 
@@ -174,10 +178,10 @@ fn addresses_and_ports_that_conflict_with_a_peer_get_a_warning() {
 }
 
 #[test]
-fn gaps_in_the_protection_of_an_encrypted_service_get_a_warning() {
+fn gaps_in_the_protection_of_an_encrypted_service_are_refused_or_closed() {
     assert_warns(
         &[ENCRYPTED, "HUB-WAN adjacency 203.0.113.77 shop"],
-        "add 'peer shop prefix'",
+        "error: authority router hub peer shop: its networks are unknown",
     );
     let narrower = [
         ENCRYPTED,
@@ -186,13 +190,23 @@ fn gaps_in_the_protection_of_an_encrypted_service_get_a_warning() {
         "router branch service-route web service-name web",
         "router branch service-route web peer hub",
     ];
-    assert_warns(&narrower, "from the encrypted service files");
+    let valid = config_with(&narrower);
+    let (authority, branch) = (valid.authority(), valid.router("branch").unwrap());
+    let web = authority
+        .services
+        .iter()
+        .find(|it| it.name.as_str() == "web");
+    assert!(crate::plan::peers::is_encrypted(
+        authority,
+        branch,
+        web.unwrap()
+    ));
     assert_warns(
         &[
             ENCRYPTED,
             "router branch service-route files next-hop a wan",
         ],
-        "never falls back",
+        "error: authority router branch service-route files: service files is encrypted",
     );
     assert_warns(
         &[
@@ -201,6 +215,10 @@ fn gaps_in_the_protection_of_an_encrypted_service_get_a_warning() {
         ],
         "DNS server 198.19.0.53",
     );
+}
+
+#[test]
+fn encrypted_service_with_only_a_default_route_gets_a_warning() {
     let elsewhere = |prefix| {
         [
             ENCRYPTED,
@@ -214,14 +232,16 @@ fn gaps_in_the_protection_of_an_encrypted_service_get_a_warning() {
         &elsewhere("service files address 198.18.7.0/24"),
         "would send it to the WAN in the clear",
     );
-    let public = elsewhere("service files address 2001:db8:7::/48");
-    let bgp = [
-        "router hub routing default-instance router-id 198.19.0.1",
-        "router hub routing default-instance routing-protocol bgp local-as 64500",
-        "router hub routing default-instance routing-protocol bgp neighbor 198.19.0.9 neighbor-as 64501",
-    ];
     assert_warns(
-        &[&public[..], &bgp].concat(),
-        "while it has no learned route",
+        &[
+            &elsewhere("service files address 2001:db8:7::/48")[..],
+            &[
+                "HUB-LAN address 2001:db8:4::1 prefix-length 64",
+                "HUB-WAN address 2001:db8:3::2 prefix-length 64",
+                "router hub routing default-instance static-route ::/0 1 next-hop 2001:db8:3::1",
+            ],
+        ]
+        .concat(),
+        "would send it to the WAN in the clear",
     );
 }

@@ -217,6 +217,7 @@ pub static SERVICE: Branch = Branch::list(
         Item::Leaf(&super::service_path::SOURCE_AFFINITY),
         Item::Leaf(&SERVICE_POLICY_REF),
         Item::Leaf(&peer::SERVICE_SECURITY_POLICY),
+        Item::Leaf(&peer::PEER_ENCRYPTION),
     ],
     "A destination that tenants may reach; the longest prefix decides among services.",
 );

@@ -75,6 +75,15 @@ pub static SERVICE_SECURITY_POLICY: Leaf = Leaf::v16_affecting_sessions(
     "Encrypts the service between peers (AES-256-GCM) with this policy's keys, or the negotiated ones of a peer with a public-key. Set it on both routers; adding or removing it ends the service's peer sessions.",
 );
 
+/// Whether a service without a security policy is encrypted between peers.
+pub static PEER_ENCRYPTION: Leaf = Leaf::new_affecting_sessions(
+    "peer-encryption",
+    Kind::Flag,
+    "Whether the service is encrypted without a security: to peers with a public-key, and to all peers within the addresses of a service that has one. Set false on both routers for clear text.",
+)
+.default("true")
+.min_cluster_version(ClusterVersion::V18);
+
 /// The interval between keepalives of encrypted peer sessions, and of UDP peer sessions behind a NAT.
 pub static NAT_KEEPALIVE: Leaf = Leaf::v16("nat-keepalive-interval", Kind::number(0, 3_600),
 "Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20");

@@ -301,6 +301,7 @@ pub static SERVICE_ROUTE: Branch = Branch::list(
         Item::Leaf(&super::service_path::ROUTE_PATH_LABEL),
         Item::Leaf(&super::service_path::ROUTE_WEIGHT),
         Item::Leaf(&super::service_path::ROUTE_TENANT),
+        Item::Leaf(&super::service_path::ROUTE_DIRECT),
         Item::Leaf(&super::service_path::FAILBACK),
         Item::Leaf(&super::service_path::FAILBACK_DELAY),
         Item::Branch(&NEXT_HOP),

@@ -37,6 +37,15 @@ pub static ROUTE_WEIGHT: Leaf = Leaf::v16_affecting_sessions(
 /// The tenants for which a service-route is reserved.
 pub static ROUTE_TENANT: Leaf = Leaf::v16_affecting_sessions("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").with_multiple_values();
 
+/// Whether a service-route uses its uplinks although a tunnel or an encrypted peer could carry its sessions.
+pub static ROUTE_DIRECT: Leaf = Leaf::new_affecting_sessions(
+    "direct",
+    Kind::Flag,
+    "Use the next hops on uplinks, unencrypted, even beside a default route through a tunnel, or as the fallback of a tunnel or an encrypted peer. Private networks never use them.",
+)
+.default("false")
+.min_cluster_version(ClusterVersion::V18);
+
 /// Whether open sessions leave a service-route when a preferred path has returned.
 pub static FAILBACK: Leaf = Leaf::new_affecting_sessions(
     "failback",

@@ -17,6 +17,8 @@ pub struct Authority {
     pub tenants: Vec<Tenant>,
     /// The services; those with `enabled false` are left out.
     pub services: Vec<Service>,
+    /// The services with `enabled false`.
+    pub disabled_services: Vec<Service>,
     /// The ordered firewall rules, which are evaluated before the access policies of services.
     pub firewall: super::Firewall,
     /// The idle timeouts of sessions, by protocol and port.
@@ -84,6 +86,8 @@ pub struct Service {
     pub source_nat: SourceNatMode,
     /// The name of the security policy whose keys encrypt the service's payload between peer routers.
     pub security_policy: Option<Name>,
+    /// Whether the service may be encrypted between peers without a security policy.
+    pub uses_peer_encryption: bool,
     /// The name of the service's service-policy, if any.
     pub service_policy: Option<Name>,
     /// How to handle TCP packets without a session, resolved from the service-policy.

@@ -39,6 +39,11 @@ pub struct Router {
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// The service-routes, which determine where each service's sessions go; routes of disabled services are left out.
     pub service_routes: Vec<ServiceRoute>,
+    /// The service-routes of disabled services.
+    pub disabled_service_routes: Vec<ServiceRoute>,
+    /// The subnets of the disabled ports' network-interfaces that have neither source NAT nor a gateway, each with its
+    /// interface's name.
+    pub disabled_inner_subnets: Vec<(Name, IpNet)>,
     /// Source NAT pools.
     pub nat_pools: Vec<super::NatPool>,
     /// The enabled NAT rules, in ascending order of their numbers.

@@ -23,6 +23,8 @@ pub struct ServiceRouteOptions {
     pub weight: u16,
     /// The tenants that use this route; empty means all tenants that no other route of the service names.
     pub tenants: Vec<Name>,
+    /// Whether the route uses its uplinks although a tunnel or an encrypted peer could carry its sessions.
+    pub is_direct: bool,
     /// If set, translated sessions leave the route once a preferred path has been up for this long.
     pub failback_delay: Option<Duration>,
     /// The route's reachability probes, if they are enabled.

@@ -13,8 +13,8 @@ use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
     ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_INTERFACE_ID,
-    IP_ADDRESS, LINUX_DEVICE_NAME, NETWORK_INTERFACE, PER_NODE_IP_ADDRESS, PREFIX_LENGTH, VLAN,
-    VRID, VRRP, VRRP_ENABLED, VRRP_VLAN,
+    IP_ADDRESS, LINUX_DEVICE_NAME, NETWORK_INTERFACE, PER_NODE_IP_ADDRESS, PREFIX_LENGTH,
+    SOURCE_NAT, VLAN, VRID, VRRP, VRRP_ENABLED, VRRP_VLAN,
 };
 use crate::schema::node::{MIRROR, NODE};
 use crate::schema::router::ROUTER;
@@ -232,6 +232,21 @@ impl<'a> Node<'a> {
             names.remove(&enabled);
         }
         names.into_iter().collect()
+    }
+
+    /// The subnets of the disabled device-interfaces, except those of interfaces with source NAT or a gateway.
+    pub(super) fn disabled_inner_subnets(&self) -> Vec<(types::Name, IpNet)> {
+        let ports = self.block.blocks(&DEVICE_INTERFACE);
+        let disabled = ports.filter(|it| self.device(it.key()).is_none());
+        let mut all = Vec::new();
+        for interface in disabled.flat_map(|it| device_view(it, self.name).interfaces) {
+            let has_gateway = interface.addresses.iter().any(|it| it.gateway.is_some());
+            if !has_gateway && !interface.block.is_true(&SOURCE_NAT) {
+                let subnets = interface.addresses.iter().filter_map(|it| it.subnet);
+                all.extend(subnets.map(|it| (interface.name.into(), it)));
+            }
+        }
+        all
     }
 
     pub(super) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {

@@ -24,16 +24,19 @@ use crate::value::Value;
 
 pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
     let policies = block.map_blocks(&SERVICE_POLICY, build_service_policy)?;
-    let mut services = Vec::new();
+    let (mut services, mut disabled_services) = (Vec::new(), Vec::new());
     for service in block.blocks(&SERVICE) {
         if service.get(&SERVICE_ENABLED)? {
             services.push(build_service(service, &policies)?);
+        } else {
+            disabled_services.push(build_service(service, &policies)?);
         }
     }
     Ok(Authority {
         name: block.get(&AUTHORITY_NAME)?,
         tenants: block.map_blocks(&TENANT, build_tenant)?,
         services,
+        disabled_services,
         firewall: super::firewall::build_firewall(block)?,
         session_types: SessionTypes {
             tcp: idle_timeouts_from_defaults(&TCP_TIMEOUTS),
@@ -101,6 +104,7 @@ fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, P
         multicast_senders: block.map_blocks(&SENDER_ACCESS_POLICY, build_access_policy)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security_policy: block.find(&crate::schema::peer::SERVICE_SECURITY_POLICY)?,
+        uses_peer_encryption: block.get(&crate::schema::peer::PEER_ENCRYPTION)?,
         transport_state_enforcement: enforcement
             .ok_or_else(|| block.missing_leaf_problem(&SERVICE_POLICY_REF))?,
         service_policy,

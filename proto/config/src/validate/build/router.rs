@@ -56,6 +56,9 @@ pub(super) fn build_router<'a>(
             .any(|it| offered.contains(it))
     };
     let routes = block.blocks(&SERVICE_ROUTE).filter(is_offered);
+    let disabled_routes = block.blocks(&SERVICE_ROUTE).filter(|it| !is_offered(it));
+    // Such a route may name a disabled port.
+    let disabled_routes = disabled_routes.filter_map(|it| service_routes(view, it).ok());
     let static_routes = block
         .blocks(&ROUTING)
         .flat_map(|routing| routing.blocks(&STATIC_ROUTE));
@@ -72,6 +75,12 @@ pub(super) fn build_router<'a>(
         dns: crate::validate::dns::build_dns_names(block)?,
         redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_redundancy_group)?,
         service_routes: try_map_to_vec(routes, |route| service_routes(view, route))?.concat(),
+        disabled_service_routes: disabled_routes.flatten().collect(),
+        disabled_inner_subnets: view
+            .nodes
+            .iter()
+            .flat_map(view::Node::disabled_inner_subnets)
+            .collect(),
         nat_pools: super::nat::build_nat_pools(block)?,
         nat_rules: super::nat::build_nat_rules(block)?,
         tunnels: super::tunnel::build_tunnels(block)?,

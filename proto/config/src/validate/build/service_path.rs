@@ -26,6 +26,7 @@ pub(super) fn build_route_options(
         path_label: route.find(&schema::ROUTE_PATH_LABEL)?,
         weight: route.get(&schema::ROUTE_WEIGHT)?,
         tenants: route.get_all(&schema::ROUTE_TENANT)?,
+        is_direct: route.get(&schema::ROUTE_DIRECT)?,
         failback_delay: route.is_true(&schema::FAILBACK).then_some(failback_delay),
         reachability: detection
             .map(|it| build_reachability_detection(router, it))
