@@ -156,6 +156,29 @@ fn wan_failover_prefers_the_greater_weight() {
 }
 
 #[test]
+fn default_route_through_a_tunnel_gets_no_fallback_to_the_uplink() {
+    let import = zones_with(&["protocols static route 0.0.0.0/0 interface wg0"]);
+    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &["static-route 0.0.0.0/0 1 next-hop-interface a wg0"],
+    );
+    assert!(!import.configuration.contains("internet-via-eth0"));
+
+    let backup = zones_with(&[
+        "interfaces ethernet eth2 address 198.51.100.2/24",
+        "protocols static route 0.0.0.0/0 next-hop 198.51.100.254",
+        "protocols static route 0.0.0.0/0 interface wg0 distance 20",
+    ]);
+    fill_placeholders(&backup, &[]);
+    assert_contains(
+        &backup,
+        &["internet-via-eth2", "internet-via-wg0", "direct true"],
+    );
+    assert!(!backup.configuration.contains("internet-via-eth0"));
+}
+
+#[test]
 fn syntax_errors_and_jump_loops_are_refused() {
     for text in [
         "}",

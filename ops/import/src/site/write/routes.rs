@@ -87,6 +87,7 @@ pub(super) fn write_uplink_groups(site: &mut Site, authority: &mut Statement) {
             .extract_if(.., |it| it.family == family)
             .collect();
         let defaults = default_gateways(site, family);
+        let has_tunnel_default = defaults.iter().any(|it| is_tunnel(site, it));
         if defaults.len() < 2
             && groups
                 .iter()
@@ -105,7 +106,11 @@ pub(super) fn write_uplink_groups(site: &mut Site, authority: &mut Statement) {
             .add_block("service", &[service])
             .set("address", &family.default_route().to_string());
         for group in &groups {
+            let has_tunnel =
+                has_tunnel_default || group.gateways.iter().any(|it| is_tunnel(site, it));
             for gateway in &group.gateways {
+                // The source names this uplink beside a tunnel.
+                let is_direct = has_tunnel && !is_tunnel(site, gateway);
                 let user = group.ingress.as_deref().unwrap_or(service);
                 let route = write_service_route(
                     site,
@@ -113,6 +118,9 @@ pub(super) fn write_uplink_groups(site: &mut Site, authority: &mut Statement) {
                     gateway,
                 );
                 route.set("service-name", service);
+                if is_direct {
+                    route.set("direct", "true");
+                }
                 if let Some(tenant) = &group.ingress {
                     route.set("tenant", tenant);
                 }
@@ -122,7 +130,13 @@ pub(super) fn write_uplink_groups(site: &mut Site, authority: &mut Statement) {
     }
 }
 
-/// The gateways of the static and leased default routes, in order of preference.
+fn is_tunnel(site: &Site, gateway: &Gateway) -> bool {
+    let mut interfaces = site.interfaces.iter();
+    interfaces.any(|it| it.name == gateway.interface && it.device.is_none())
+}
+
+/// The gateways of the static and leased default routes, in order of preference. The source keeps a route into a
+/// tunnel whose far end is silent, so no uplink follows a tunnel.
 fn default_gateways(site: &Site, family: Domain) -> Vec<Gateway> {
     let routes = site
         .routes
@@ -146,6 +160,10 @@ fn default_gateways(site: &Site, family: Domain) -> Vec<Gateway> {
             });
         }
     }
+    let tunnels = gateways.iter().filter(|it| is_tunnel(site, it));
+    let first_tunnel = tunnels.map(|it| it.priority).min();
+    gateways
+        .retain(|it| is_tunnel(site, it) || first_tunnel.is_none_or(|first| it.priority < first));
     gateways
 }
 
