@@ -79,7 +79,22 @@ pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
 /// The `second` branch keeps the hub's addresses private, until its service is deleted.
 fn check_removal_of_last_peer(second: &Router) -> Result<()> {
     let removal = second.run_cli("peer remove hub-198-51-100-2")?;
-    removal.expect_success("is committed")?;
+    removal.expect_success("keeps the other sites' addresses off the uplinks")?;
+    let [from, to] = [SECOND_BRANCH, HUB].map(|it| it.ipv4_address(LAN_HOST_NUMBER));
+    let trace = second
+        .run_cli(&format!("trace {from} {to} --port 80"))?
+        .text;
+    ensure!(
+        ["encryption-required", "access-denied"]
+            .iter()
+            .any(|it| trace.contains(it)),
+        "{trace}"
+    );
+    for line in ["service sites", "security sites"] {
+        second
+            .run_shell(&format!("delete config authority {line}"))?
+            .expect_success("is committed")?;
+    }
     second
         .run_cli("configure compare 1")?
         .expect_success(": 0 changes")

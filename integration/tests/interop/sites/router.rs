@@ -183,6 +183,15 @@ impl Router {
         Ok(command.output()?.into())
     }
 
+    /// Commits the shell's `line`.
+    pub(super) fn run_shell(&self, line: &str) -> Result<CliOutput> {
+        let mut command = tandem_command();
+        command
+            .args(["shell", line, "commit", "--socket"])
+            .arg(self.api_socket());
+        Ok(command.output()?.into())
+    }
+
     fn api_socket(&self) -> PathBuf {
         self.home.join("tandem.sock")
     }

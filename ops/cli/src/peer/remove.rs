@@ -1,5 +1,7 @@
-//! `tandem peer remove`: deletes one joined peer and, with the last one, everything that the peers needed.
+//! `tandem peer remove`: deletes one joined peer and, with the last one, everything that the peers needed. The sites'
+//! service stays, disabled, so that their addresses remain private.
 
+use config::schema::authority::{ACCESS_POLICY, SERVICE_POLICY_REF};
 use config::schema::interface::NEIGHBORHOOD;
 use config::schema::peer::{ADJACENCY, INTERFACE_SECURITY_POLICY, NAME_KNOWN_TO_PEERS};
 use config::schema::peer_keys::PRIVATE_KEY;
@@ -39,8 +41,12 @@ pub(super) fn remove_peer(site: &Site, name: &Name) -> Result<PeerChange, Failur
             tenants.iter().any(|it| it.as_str() == tenant)
         })?;
     }
+    let mut notes = Vec::new();
     if site.joined_peers().all(|it| it.name == *name) {
-        delete_service(editor, site)?;
+        retire_service(editor, site)?;
+        notes.push(format!(
+            "Service {SITES} keeps the other sites' addresses off the uplinks. To release them, delete it."
+        ));
     }
     if site.peer_names() == [name] {
         delete_own_identity(editor, site, name)?;
@@ -50,16 +56,22 @@ pub(super) fn remove_peer(site: &Site, name: &Name) -> Result<PeerChange, Failur
         peer: name.clone(),
         candidate: std::mem::take(&mut editor.0),
         token_and_branch_key: None,
-        notes: Vec::new(),
+        notes,
         next_step: String::new(),
     })
 }
 
-/// Deletes the service with its route, policy and security, as far as `tandem peer` has created them.
-fn delete_service(editor: &mut Editor, site: &Site) -> Result<(), Failure> {
-    for path in [route_path(site).as_str(), SERVICE_PATH, POLICY_PATH] {
-        editor.delete_if_marked_and_unused(path)?;
+/// Disables the service and deletes its route and policies, as far as `tandem peer` has created them.
+fn retire_service(editor: &mut Editor, site: &Site) -> Result<(), Failure> {
+    editor.delete_if_marked_and_unused(&route_path(site))?;
+    if editor.is_marked(SERVICE_PATH)? {
+        editor.set(&format!("{SERVICE_PATH} enabled false"))?;
+        editor.unset(SERVICE_PATH, &SERVICE_POLICY_REF)?;
+        for source in editor.entry_keys(SERVICE_PATH, &ACCESS_POLICY)?.concat() {
+            editor.delete(&format!("{SERVICE_PATH} access-policy {source}"))?;
+        }
     }
+    editor.delete_if_marked_and_unused(POLICY_PATH)?;
     if !editor.is_marked(SECURITY_PATH)? {
         return Ok(());
     }
@@ -71,7 +83,7 @@ fn delete_service(editor: &mut Editor, site: &Site) -> Result<(), Failure> {
             editor.unset(path, &INTERFACE_SECURITY_POLICY)?;
         }
     }
-    editor.delete_if_marked_and_unused(SECURITY_PATH)
+    Ok(())
 }
 
 /// Deletes the router's key, which only its `last` peer knew, and a peering-name that an invitation gave it.

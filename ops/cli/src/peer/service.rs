@@ -47,6 +47,10 @@ pub(super) fn route_service_to_peer(
     peer: &Name,
 ) -> Result<(), Failure> {
     let route = route_path(site);
+    // The removal of the last peer has left the service disabled.
+    if site.sites_service().is_none() && editor.values(&route, &SERVICE_NAME)?.is_empty() {
+        editor.delete_if_marked_and_unused(SERVICE_PATH)?;
+    }
     editor.create_marked(SECURITY_PATH)?;
     if editor.create_marked(SERVICE_PATH)? {
         if editor.create_marked(POLICY_PATH)? {

@@ -132,6 +132,16 @@ impl TestRouter {
             .unwrap_or_default())
     }
 
+    /// The configuration without the disabled service that the removal of the last peer leaves.
+    fn released_text(&self) -> String {
+        let mut editor = super::editor::Editor(config::parse(&self.text).unwrap());
+        editor.delete("service sites").unwrap();
+        editor
+            .delete_if_marked_and_unused("security sites")
+            .unwrap();
+        config::render(&editor.0)
+    }
+
     fn join(&mut self, hub: &mut Self, invitation: &str) {
         let token = hub.run(&format!("invite {invitation}")).unwrap();
         self.run(&format!("join {token}")).unwrap();
@@ -250,7 +260,16 @@ fn removal_restores_each_earlier_configuration() {
     assert_eq!(hub.text, with_north);
     hub.run("remove north").unwrap();
     north.run(&format!("remove {HUB_NAME}")).unwrap();
-    assert_eq!([hub.text, north.text], plain);
+    for router in [&hub, &north] {
+        let valid = config::check(&router.text).unwrap();
+        let kept = &valid.authority().disabled_services[0];
+        let other_site: IpNet = "10.1.0.0/24".parse().unwrap();
+        assert!(
+            kept.security_policy.is_some()
+                && kept.addresses.iter().any(|it| overlaps(it, &other_site))
+        );
+    }
+    assert_eq!([hub.released_text(), north.released_text()], plain);
 }
 
 #[test]
@@ -422,7 +441,7 @@ fn second_router_of_a_hub_adds_its_key_and_another_hub_of_that_name_is_refused()
         "another peer called centre",
     );
     first.run("remove north").unwrap();
-    assert_eq!(first.text, named(TestRouter::hub()).text);
+    assert_eq!(first.released_text(), named(TestRouter::hub()).text);
 }
 
 #[test]
@@ -487,7 +506,7 @@ fn office_example_keeps_its_services_as_a_hub() {
     assert!(north.covers("192.0.2.9") && north.covers("2001:db8:10::9"));
     assert!(hub.covers("198.19.1.9") && !hub.covers("198.19.30.9") && !north.covers("198.19.30.9"));
     hub.run("remove north").unwrap();
-    assert_eq!(hub.text, plain);
+    assert_eq!(hub.released_text(), plain);
 }
 
 #[test]
@@ -512,7 +531,7 @@ fn settings_that_the_user_wrote_are_kept() {
     // The remaining peer may be about to change to key pairs, so the router keeps its key.
     let key = hub.router().private_key.unwrap().to_base64();
     let with_key = TestRouter::new(&plain).with(&[&format!("router pair private-key {key}")]);
-    assert_eq!(hub.text, with_key.text);
+    assert_eq!(hub.released_text(), with_key.text);
     let mut hub = TestRouter::hub().with(&["service sites address 203.0.113.0/24"]);
     hub.assert_refuses("invite north --prefix 10.1.0.0/24", "has no security");
 }
