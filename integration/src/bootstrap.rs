@@ -94,6 +94,27 @@ impl Pair {
 
     /// Runs `cluster init` or `cluster join` on a node, which creates its certificate and replaces the lab's
     /// `node.toml`.
+    /// Checks that the LAN and WAN devices of a node are closed to its Linux, now and at the next boot.
+    pub fn expect_closed_ports(&self, side: Side) -> Result<()> {
+        let member = Member::Node(side);
+        let at_boot = std::fs::read_to_string(self.member_dir(member).join("node.sysctl"))?;
+        for device in ["lan0", "wan0"] {
+            for (key, value) in [
+                (format!("net/ipv6/conf/{device}/disable_ipv6"), "1"),
+                (format!("net/ipv4/conf/{device}/arp_ignore"), "8"),
+            ] {
+                let read = || std::fs::read_to_string(format!("/proc/sys/{key}"));
+                let now = self.host(member).run(read)??;
+                ensure!(now.trim() == value, "{key} is {now}");
+                ensure!(
+                    at_boot.contains(&format!("-{key} = {value}\n")),
+                    "{at_boot}"
+                );
+            }
+        }
+        Ok(())
+    }
+
     fn run_cluster_setup(&self, side: Side, args: &[&str]) -> Result<()> {
         let home = self.member_dir(Member::Node(side));
         std::fs::remove_file(home.join("node.toml"))?;

@@ -141,6 +141,9 @@ pub(crate) enum Command {
         after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
     )]
     Restore(bootstrap::restore::RestoreArgs),
+    /// Give a former port back to this machine's Linux, which opens it to the hosts on its link.
+    #[command(after_help = "Examples:\n  tandem release-port eth2")]
+    ReleasePort(bootstrap::ports::ReleasePortArgs),
     /// Write the configuration of a NAT pair from a few questions or options.
     Setup(cli::SetupArgs),
     /// Create an administrator, enable the web page and print its URL.

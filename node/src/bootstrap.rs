@@ -9,6 +9,7 @@ mod init;
 mod inspect;
 mod join;
 pub(crate) mod node_toml;
+pub(crate) mod ports;
 pub(crate) mod removed;
 pub(crate) mod restore;
 mod seeds;

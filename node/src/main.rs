@@ -100,6 +100,7 @@ fn main() -> ExitCode {
         Command::Cluster(command) => bootstrap::run_cluster_command(command),
         Command::Backup(args) => bootstrap::backup::run(&args),
         Command::Restore(args) => bootstrap::restore::run(&args),
+        Command::ReleasePort(args) => bootstrap::ports::run_release(&args),
         Command::Setup(args) => cli::run_setup(&args),
         Command::CreateAdmin(args) => run_client_command(cli::run_create_admin(args)),
         Command::Import(args) => cli::run_import(&args),

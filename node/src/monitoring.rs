@@ -14,6 +14,7 @@ mod journal;
 mod peer_losses;
 mod recorder;
 mod services;
+mod shared_links;
 mod state_changes;
 
 use std::path::PathBuf;

@@ -47,6 +47,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     if bootstrap.is_witness() {
         bail!("this member is the witness, not a node: start it with 'tandem witness'");
     }
+    let sysctl_file = boot_sysctls::sysctl_file_path(file);
+    boot_sysctls::close_at_startup(&sysctl_file, None);
     // Load the key first, so that a failure occurs before other members rely on this node's vote.
     let heartbeat_key = SharedHmacKey::from(heartbeat_key::load(bootstrap)?);
     let clock = Clock::start();
@@ -68,7 +70,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let mut removal = RemovalWatch::new(bootstrap, &cluster.control);
     // Cancel safe: the initial configuration can be proposed again.
     let running = tokio::select! {
-        running = running::obtain_startup_config(&cluster.control, first, &site, clock) => running?,
+        running = running::obtain_startup_config(&cluster.control, first, &site, &sysctl_file, clock) => running?,
         removed = removal.wait_for_removal() => return Err(removed.into()),
         end = subsystem.next_task_exit() => return shutdown::task_exit_error(end),
     };
@@ -92,8 +94,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     }
     let site = parts.view.identity.clone();
     let running = parts.view.running_config.clone();
-    let sysctl_file = boot_sysctls::sysctl_file_path(file);
-    let sysctls = boot_sysctls::sysctl_file_writer(sysctl_file, site, running);
+    let sysctls = boot_sysctls::PortCloser::new(sysctl_file, site, running);
     subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
     start_monitoring_and_web_api(&parts, ends, &operators, bootstrap, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
@@ -196,6 +197,7 @@ fn start_subsystems(
     let planned =
         plan::redundancy::groups_with_ids(router).filter_map(|group @ (_, configured)| {
             let seen = recorded_epoch_for(&state, &configured.name, &names);
+            let seen = (seen, state.cluster_version());
             plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
         });
     let alone = state.highest_epoch().next_claimable_by(process.node);

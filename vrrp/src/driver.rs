@@ -4,6 +4,7 @@
 //! received however late the thread runs.
 
 mod actions;
+mod admission;
 mod devices;
 mod fault_injection;
 mod flooded;
@@ -38,10 +39,11 @@ use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
 use crate::handle::DriverRequests;
 use crate::link_checks::LinkChecks;
-use crate::member::{self, Member};
+use crate::member::Member;
 use crate::monitor::LinkMonitor;
 use crate::neighbors::Neighbors;
 use crate::plan::{GroupPlan, PEER_ALIVE_TIMEOUT, StartError, TrackedNeighborPlan};
+use crate::signer::Signer;
 use crate::status::{GroupStatus, Handover, ThreadScheduling};
 
 /// The heartbeat thread's `SCHED_FIFO` priority: above typical real-time programs, and below the kernel's own threads.
@@ -68,6 +70,9 @@ pub(crate) struct Driver {
     members: Vec<Member>,
     links: HaLinks,
     link_checks: LinkChecks,
+    signer: Signer,
+    /// Until when the peer may not know the advertisement interval that a commit has set.
+    interval_settles_at: Instant,
     neighbors: Neighbors,
     /// The configured tracked neighbours, from which `neighbors` was built.
     neighbor_plans: Arc<Vec<TrackedNeighborPlan>>,
@@ -135,6 +140,8 @@ impl Driver {
         Ok(Self {
             neighbors: Neighbors::new(group.tracking_interval(), first_bfd_discriminator(boot)),
             link_checks: LinkChecks::new(&plan),
+            signer: Signer::new(&plan, boot),
+            interval_settles_at: Instant::START,
             epoch_override: stale_epoch::EpochOverride::None,
             neighbor_plans: Arc::default(),
             penalty: PriorityPenalty::default(),
@@ -313,38 +320,6 @@ impl Driver {
         poll(&mut polled, PollTimeout::ZERO) != Ok(0)
     }
 
-    fn read_adverts(&mut self, now: Instant) {
-        for index in 0..self.members.len() {
-            for _ in 0..MAX_READS_PER_SOCKET {
-                let Some(member) = self.members.get_mut(index) else {
-                    break;
-                };
-                let id = member.id;
-                match member.next_advert(&mut self.buffer, now) {
-                    member::AdvertReadResult::Advert(advert) => {
-                        if self.peer.is_none() {
-                            self.reset_peer_overdue_deadline(advert.interval.duration(), now);
-                        }
-                        self.dispatch_to_fast_detector(fast_detection::Event::OtherMessage, now);
-                        self.dispatch(MachineEvent::Heard { member: id, advert }, now);
-                    }
-                    member::AdvertReadResult::Invalid => {}
-                    member::AdvertReadResult::Empty => break,
-                }
-            }
-        }
-    }
-
-    fn read_conflict_probes(&mut self, now: Instant) {
-        let mut received = Vec::new();
-        for member in &self.members {
-            member.for_each_probe(&mut self.buffer, |probe| received.push((member.id, probe)));
-        }
-        for (member, probe) in received {
-            self.dispatch(MachineEvent::Probed { member, probe }, now);
-        }
-    }
-
     fn read_heartbeats(&mut self, now: Instant) {
         for index in 0..self.links.len() {
             for _ in 0..MAX_READS_PER_SOCKET {
@@ -367,7 +342,11 @@ impl Driver {
                         }
                         self.peer = Some(fresh.peer_state);
                         self.reset_peer_overdue_deadline(self.links.peer_send_interval(), now);
+                        if fresh.peer_state.hears_us {
+                            self.signer.on_heartbeat(fresh.sent_unix_ns, now);
+                        }
                         self.dispatch_to_fast_detector(fast_detection::Event::Heartbeat, now);
+                        self.admit_confirmed_adverts(now);
                         self.dispatch(MachineEvent::PeerHeartbeat(fresh.peer_state), now);
                     }
                     ha_links::HeartbeatReadResult::Consumed => {}

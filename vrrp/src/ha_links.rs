@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use types::{Instant, NodeId};
 use vrrp_machine::{HeartbeatState, Priority};
-use wire::heartbeat::{Codec, HeartbeatFields};
+use wire::heartbeat::{Codec, DecodeError, HeartbeatFields};
 
 use crate::event::Event;
 use crate::link::{HeartbeatFreshness, LinkTracker};
@@ -23,11 +23,15 @@ use one_link::{HaLink, SocketRead};
 
 /// The longest time between two heartbeats. Fast failure detection waits for two of them.
 const MAX_SEND_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a heartbeat with a wrong signature shows that the nodes have different keys.
+const KEY_MISMATCH_LIFETIME: Duration = Duration::from_secs(1);
 
 /// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
 pub(crate) struct NewHeartbeat {
     pub(crate) peer_state: HeartbeatState,
+    /// When the heartbeat was sent, on the peer's clock.
+    pub(crate) sent_unix_ns: u64,
     /// The source addresses of the peer's advertisements, if they have changed.
     pub(crate) changed_advert_sources: Option<Vec<IpAddr>>,
 }
@@ -59,6 +63,8 @@ pub(crate) struct HaLinks {
     /// The incarnation and sequence number of the peer's newest heartbeat on any link.
     newest_heartbeat: Option<(u64, u64)>,
     peer_sources: Vec<IpAddr>,
+    /// When the last heartbeat with a wrong signature arrived; `None` after a valid one.
+    wrong_signature_at: Option<Instant>,
     next_send_at: Instant,
     datagram: Vec<u8>,
 }
@@ -81,6 +87,7 @@ impl HaLinks {
             sequence: 0,
             newest_heartbeat: None,
             peer_sources: Vec::new(),
+            wrong_signature_at: None,
             next_send_at: Instant::START,
             datagram: Vec::with_capacity(256),
         })
@@ -178,7 +185,9 @@ impl HaLinks {
             SocketRead::Nothing => return HeartbeatReadResult::Empty,
         };
         let bytes = buffer.get(..length).unwrap_or(&[]);
-        let decoded = self.codec.decode(bytes).ok();
+        let decoded = self.codec.decode(bytes);
+        self.wrong_signature_at = matches!(decoded, Err(DecodeError::Signature)).then_some(now);
+        let decoded = decoded.ok();
         let Some(datagram) = decoded.filter(|it| self.peer.is_none_or(|peer| peer == it.node))
         else {
             link.rejected_datagrams += 1;
@@ -190,6 +199,12 @@ impl HaLinks {
             }
             Ok(_) | Err(_) => HeartbeatReadResult::Consumed,
         }
+    }
+
+    /// Whether the HA links deliver heartbeats that are signed with another key.
+    pub(crate) fn has_key_mismatch(&self, now: Instant) -> bool {
+        self.wrong_signature_at
+            .is_some_and(|at| now < at + KEY_MISMATCH_LIFETIME)
     }
 
     /// Whether `datagram` is the newest heartbeat so far. Each one arrives on every link, and late on a slow one, but
@@ -222,6 +237,7 @@ impl HaLinks {
                 hears_us,
                 boot: datagram.incarnation,
             },
+            sent_unix_ns: datagram.incarnation.saturating_add(datagram.sent_at_ns),
             changed_advert_sources,
         }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, MailboxSender, Subsystem};
-use types::{Epoch, EpochGate, Giid, NodeId, PerGroup, SwitchoverReason};
+use types::{ClusterVersion, Epoch, EpochGate, Giid, NodeId, PerGroup, SwitchoverReason};
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
 use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
@@ -55,6 +55,8 @@ pub(crate) struct DriverRequests {
     expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
     non_neighbor_priority_penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
+    /// Whether the cluster version has signed advertisements and conflict probes.
+    pub(crate) signs_vrrp: AtomicBool,
     pub(crate) announcement_requested: AtomicBool,
     pub(crate) simulate_node_failure: AtomicBool,
     /// The ID of the interface whose link failure is to be simulated; `u32::MAX` for none.
@@ -81,6 +83,7 @@ impl DriverRequests {
             expected_devices: ArcSwapOption::empty(),
             non_neighbor_priority_penalty: ArcSwap::default(),
             in_maintenance: AtomicBool::new(false),
+            signs_vrrp: AtomicBool::new(plan.cluster_version >= ClusterVersion::V18),
             announcement_requested: AtomicBool::new(false),
             simulate_node_failure: AtomicBool::new(false),
             injected_fault: AtomicU32::new(u32::MAX),
@@ -178,6 +181,12 @@ impl VrrpGroupHandle {
         if self.requests.expected_peer.swap(number, Ordering::AcqRel) != number {
             self.wake();
         }
+    }
+
+    /// Reports the cluster version. From version 18, the nodes sign advertisements and conflict probes.
+    pub fn set_cluster_version(&self, version: ClusterVersion) {
+        let signs = version >= ClusterVersion::V18;
+        self.requests.signs_vrrp.fetch_or(signs, Ordering::AcqRel);
     }
 
     /// Replaces the list of tracked neighbours.

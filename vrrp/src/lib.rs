@@ -32,6 +32,7 @@ mod member;
 mod monitor;
 mod neighbors;
 mod peer_socket;
+mod signer;
 mod socket;
 mod unicast;
 
@@ -49,6 +50,8 @@ pub use status::{
     GroupStatus, Handover, LinkStatus, MemberStateChange, MemberStatus, NeighborStatus, PeerStatus,
     ThreadScheduling, Vrrpv2Router,
 };
+pub use vrrp_machine::admission::IgnoredRouter;
+pub use vrrp_machine::frame_tests::FrameKind;
 pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
     CONFIG_CHANGE_GRACE_PERIOD, DualActive, Family, GroupState,

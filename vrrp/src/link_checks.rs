@@ -1,11 +1,14 @@
 //! Runs [`vrrp_machine::link_check`] on the sockets of a group's members.
 
+mod frame_tests;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use types::{Giid, Instant, MacAddr, NodeId, VlanId};
 use vrrp_machine::Family;
+use vrrp_machine::frame_tests::{FrameKind, FrameTests};
 use vrrp_machine::link_check::{
     Connectivity, DeviceCheck, LINK_CHECK_INTERVAL, LinkCheckFrame, TickInputs,
 };
@@ -42,6 +45,8 @@ pub struct NetworkPlan {
     pub vlan: VlanId,
     /// Whether the network is a PPPoE line, on which the active node sends from the shared MAC address.
     pub is_pppoe: bool,
+    /// The largest payload of an Ethernet frame that the router sends on the network.
+    pub mtu: u16,
     /// The source address of ARP requests: this node's own (non-virtual) address, or the unspecified address.
     pub source: Ipv4Addr,
     /// The hosts to probe, best first.
@@ -57,6 +62,8 @@ pub struct LinkCheckStatus {
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
     /// The hosts that do not reply to this node's probes, which it reports to its peer.
     pub unanswered_hosts: Vec<(Giid, IpAddr)>,
+    /// The kinds of frame that are lost on networks that pass ordinary hellos.
+    pub lost_frames: Vec<(Giid, FrameKind)>,
 }
 
 impl LinkCheckStatus {
@@ -72,6 +79,7 @@ pub(crate) struct LinkChecks {
     codec: Codec,
     plan: Arc<LinkCheckPlan>,
     devices: BTreeMap<String, DeviceCheck>,
+    frame_tests: BTreeMap<String, FrameTests>,
     /// The hosts that reply to the peer's probes, from its last hello.
     peer_reachable_hosts: Vec<(Giid, IpAddr)>,
     pub(crate) next_tick_at: Instant,
@@ -87,6 +95,7 @@ impl LinkChecks {
             codec: Codec::new(&plan.cluster_name, plan.group.as_str(), key),
             plan: Arc::default(),
             devices: BTreeMap::new(),
+            frame_tests: BTreeMap::new(),
             peer_reachable_hosts: Vec::new(),
             next_tick_at: Instant::START,
             status: Arc::default(),
@@ -101,7 +110,10 @@ impl LinkChecks {
         let is_startup = self.devices.is_empty();
         self.devices
             .retain(|name, _| plan.devices.contains_key(name));
+        self.frame_tests
+            .retain(|name, _| plan.devices.contains_key(name));
         for (name, networks) in &plan.devices {
+            self.frame_tests.entry(name.clone()).or_default();
             let is_pppoe = |id| networks.get(&id).is_some_and(|it| it.is_pppoe);
             let networks = networks
                 .iter()
@@ -135,6 +147,9 @@ impl LinkChecks {
         if is_pppoe && (is_from_active == is_active || member.plan.addresses.family() != Family::V4)
         {
             return;
+        }
+        if let Some(tests) = self.frame_tests.get_mut(member.device()) {
+            tests.on_hello(interface, is_two_way && hello.answers_tests);
         }
         let reply = self.devices.get_mut(member.device()).and_then(|check| {
             if is_pppoe && is_from_active {
@@ -195,6 +210,7 @@ impl LinkChecks {
                 frames.extend(check.tick(inputs).into_iter().map(|it| (member, it)));
             }
         }
+        self.run_frame_tests(members, is_active);
         self.update_status();
         for (member, frame) in frames {
             self.send(member, is_active, frame);
@@ -234,6 +250,11 @@ impl LinkChecks {
             connectivity_by_interface: devices().flat_map(DeviceCheck::states).collect(),
             reachable_hosts: devices().flat_map(DeviceCheck::reachable_hosts).collect(),
             unanswered_hosts: devices().flat_map(DeviceCheck::unanswered_hosts).collect(),
+            lost_frames: self
+                .frame_tests
+                .values()
+                .flat_map(FrameTests::failed)
+                .collect(),
         });
         let working = devices()
             .filter(|it| !it.counts_as_link_down())
@@ -269,6 +290,8 @@ impl LinkChecks {
                     node: self.node,
                     interface,
                     receives_peer_hellos,
+                    answers_tests: true,
+                    test: None,
                     reachable_hosts: self.status.reachable_hosts.clone(),
                     unreachable_hosts: self.status.unanswered_hosts.clone(),
                 };

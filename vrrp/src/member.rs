@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use types::{ConflictProbe, Instant, VlanId};
+use vrrp_machine::admission::AdvertFilter;
 use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, TransitionCause,
     VirtualRouter,
 };
-use wire::vrrp::ChecksumForm;
+use wire::vrrp::{ChecksumForm, Header};
 use wire::{build, probe};
 
 use crate::announce::Announcer;
@@ -17,6 +18,7 @@ use crate::bound_member::MemberWithSockets;
 use crate::frame::{FrameCodec, Invalid};
 use crate::liveness::{LivenessProber, ProbeResults};
 use crate::plan::MemberPlan;
+use crate::signer::Signer;
 use crate::socket::PacketSocketPair;
 use crate::status::{MemberStateChange, MemberStatus, Vrrpv2Router};
 use crate::unicast::UnicastPeers;
@@ -43,8 +45,11 @@ pub(crate) struct Member {
     /// Whether the device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
+    pub(crate) filter: AdvertFilter,
     counters: Counters,
     frame: Vec<u8>,
+    /// The frame of the last advertisement sent, which some virtual switches send back.
+    last_advert: Vec<u8>,
 }
 
 /// A virtual router's counters and last events, for `show vrrp`.
@@ -89,6 +94,8 @@ impl Member {
             pppoe_echo_socket: bound.pppoe_echo_socket,
             has_carrier: false,
             link_up: false,
+            filter: AdvertFilter::default(),
+            last_advert: Vec::new(),
             counters: Counters::default(),
             frame: Vec::with_capacity(2_048),
             plan: bound.plan,
@@ -140,37 +147,59 @@ impl Member {
         self.port.as_deref()
     }
 
-    /// Calls `take` for each pending conflict probe for the member's virtual address.
-    pub(crate) fn for_each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(ConflictProbe)) {
-        let Some(port) = &self.conflict_probe_socket else {
-            return;
-        };
-        port.for_each_frame(buffer, |frame| {
-            // The socket filter compares only the last four bytes of an IPv6 address.
-            let ours = probe::parse(frame).filter(|it| Some(it.0) == self.plan.probe_address());
-            if let Some((_, probe)) = ours {
-                take(probe);
-            }
-        });
-    }
-
-    pub(crate) fn send_conflict_probe(&mut self, probe: ConflictProbe) {
+    pub(crate) fn send_conflict_probe(
+        &mut self,
+        probe: ConflictProbe,
+        signer: Option<&mut Signer>,
+        now: Instant,
+    ) {
         if let (Some(device), Some(address)) =
             (self.plan.resolved_device, self.plan.probe_address())
         {
-            probe::write(&mut self.frame, device.mac, address, probe);
+            match signer {
+                Some(it) => it.write_probe(&mut self.frame, device.mac, (address, probe), now),
+                None => probe::write(&mut self.frame, device.mac, address, probe),
+            }
             self.send_buffered_frame();
         }
     }
 
+    /// Records the sender of an advertisement that takes part in the election.
+    pub(crate) fn record_admitted(&mut self, advert: Advert, now: Instant) {
+        if advert.priority != Priority::RELEASE_ACTIVE_ROLE {
+            self.counters.last_advert_source = Some(advert.source);
+            self.counters.last_advert_at = Some(now);
+        }
+    }
+
     /// Reads and validates the next VRRP frame, and updates the counters.
-    pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> AdvertReadResult {
+    pub(crate) fn next_advert(
+        &mut self,
+        buffer: &mut [u8],
+        signer: &mut Signer,
+        now: Instant,
+    ) -> AdvertReadResult {
         // The read consumes any socket error, such as the one that a device reports once when it goes down.
         let received = self.port.as_ref().map(|port| port.receive(buffer));
         let Some(Ok(length)) = received else {
             return AdvertReadResult::Empty;
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
+        if let Some(copy) = signer.parse_advert(frame) {
+            let header = copy.header;
+            let is_new = header.vrid == self.plan.vrid
+                && signer.is_new_from_peer(copy.node, copy.stamps, now);
+            let interval = AdvertInterval::from_centiseconds(header.max_advertise_interval_cs);
+            return interval
+                .filter(|_| is_new)
+                .map_or(AdvertReadResult::Invalid, |interval| {
+                    AdvertReadResult::Signed(Advert {
+                        priority: Priority::from_advert(header.priority),
+                        interval,
+                        source: copy.source,
+                    })
+                });
+        }
         match self.framer.parse(frame) {
             Ok(received) if received.is_from_other_virtual_router => {
                 let advert = received.advert;
@@ -188,36 +217,49 @@ impl Member {
                 self.counters.pseudo_header_checksums += u64::from(pseudo);
                 if received.advert.priority == Priority::RELEASE_ACTIVE_ROLE {
                     self.counters.resignations_received += 1;
-                } else {
-                    self.counters.last_advert_source = Some(received.advert.source);
-                    self.counters.last_advert_at = Some(now);
                 }
                 if !received.address_list_matches {
                     self.warn_rate_limited(now, "its address list differs from ours");
                 }
-                AdvertReadResult::Advert(received.advert)
+                AdvertReadResult::Unsigned(received.advert)
             }
-            Err(reason) => {
-                if let Some(count) = self.counters.invalid.get_mut(reason as usize) {
-                    *count += 1;
-                }
-                if reason == Invalid::Version
-                    && let Some((address, older)) = self.framer.parse_version_two(frame)
-                {
-                    self.counters.vrrpv2_router = Some(Vrrpv2Router {
-                        address,
-                        priority: older.priority,
-                        interval: Duration::from_secs(older.interval_s.into()),
-                        last_seen_at: now,
-                    });
-                }
-                // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal.
-                if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
-                    self.warn_rate_limited(now, reason.as_str());
-                }
-                AdvertReadResult::Invalid
-            }
+            Err(reason) => self.on_invalid_frame(frame, reason, now),
         }
+    }
+
+    fn on_invalid_frame(
+        &mut self,
+        frame: &[u8],
+        reason: Invalid,
+        now: Instant,
+    ) -> AdvertReadResult {
+        if let Some(count) = self.counters.invalid.get_mut(reason as usize) {
+            *count += 1;
+        }
+        if reason == Invalid::Version
+            && let Some((address, older)) = self.framer.parse_version_two(frame)
+        {
+            self.counters.vrrpv2_router = Some(Vrrpv2Router {
+                address,
+                priority: older.priority,
+                interval: Duration::from_secs(older.interval_s.into()),
+                last_seen_at: now,
+            });
+        }
+        // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal.
+        if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
+            self.warn_rate_limited(now, reason.as_str());
+        }
+        let is_reflected = !self.last_advert.is_empty() && frame.starts_with(&self.last_advert);
+        if reason == Invalid::Own && !is_reflected {
+            // The filter refuses it by its source, and reports the sender.
+            return AdvertReadResult::Unsigned(Advert {
+                priority: Priority::LOWEST,
+                interval: AdvertInterval::DEFAULT,
+                source: self.source(),
+            });
+        }
+        AdvertReadResult::Invalid
     }
 
     fn warn_rate_limited(&mut self, now: Instant, what: &str) {
@@ -233,11 +275,45 @@ impl Member {
         }
     }
 
-    pub(crate) fn advertise(&mut self, priority: Priority, interval: AdvertInterval) {
-        let frame = &mut self.frame;
-        if !self.plan.advertises || !self.framer.write_advert(priority, interval, frame) {
+    /// Sends an advertisement, after its signed copy if there is a `signer`.
+    pub(crate) fn advertise(
+        &mut self,
+        priority: Priority,
+        interval: AdvertInterval,
+        signer: Option<&mut Signer>,
+        now: Instant,
+    ) {
+        if !self.plan.advertises {
             return;
         }
+        let header = Header {
+            vrid: self.plan.vrid,
+            priority: priority.get(),
+            max_advertise_interval_cs: interval.centiseconds(),
+        };
+        let mac = self.plan.mac.unwrap_or_else(|| self.plan.device_mac());
+        let from = (mac, self.source());
+        if signer.is_some_and(|it| {
+            it.write_advert(&mut self.frame, from, header, now)
+                .is_some()
+        }) {
+            self.send_buffered_frame_to_routers();
+        }
+        if !self
+            .framer
+            .write_advert(priority, interval, &mut self.frame)
+        {
+            return;
+        }
+        self.last_advert.clone_from(&self.frame);
+        let is_sent = self.send_buffered_frame_to_routers();
+        self.counters.adverts_sent += u64::from(is_sent);
+        self.counters.resignations_sent +=
+            u64::from(is_sent && priority == Priority::RELEASE_ACTIVE_ROLE);
+    }
+
+    /// Sends the buffered VRRP packet to the multicast group, or to each unicast peer.
+    fn send_buffered_frame_to_routers(&mut self) -> bool {
         let mut is_sent = false;
         if self.unicast.is_empty() {
             is_sent = self.send_buffered_frame();
@@ -249,9 +325,7 @@ impl Member {
                 is_sent |= written.is_some() && self.send_buffered_frame();
             }
         }
-        self.counters.adverts_sent += u64::from(is_sent);
-        self.counters.resignations_sent +=
-            u64::from(is_sent && priority == Priority::RELEASE_ACTIVE_ROLE);
+        is_sent
     }
 
     pub(crate) fn resolve_unicast_peers(&mut self, buffer: &mut [u8], now: Instant) {
@@ -341,7 +415,7 @@ impl Member {
         }
     }
 
-    pub(crate) fn status(&self, router: &VirtualRouter) -> MemberStatus {
+    pub(crate) fn status(&self, router: &VirtualRouter, now: Instant) -> MemberStatus {
         let counters = &self.counters;
         let (interval, active_router) = match router.state() {
             RouterState::Active { .. } => (router.plan().interval, Some(self.source())),
@@ -384,6 +458,7 @@ impl Member {
             last_advert_at: counters.last_advert_at,
             vrrpv2_router: counters.vrrpv2_router,
             other_router_using_same_vrid: counters.foreign_router,
+            ignored_router: self.filter.ignored_router(now),
             state_changed_at: counters.last_change,
         }
     }
@@ -391,7 +466,9 @@ impl Member {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AdvertReadResult {
-    Advert(Advert),
+    /// A new copy of an advertisement, with the peer's signature.
+    Signed(Advert),
+    Unsigned(Advert),
     /// An invalid frame was read and counted. More frames may be pending.
     Invalid,
     Empty,

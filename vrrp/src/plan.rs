@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, VlanId, Vrid};
+use types::{ClusterVersion, Epoch, Giid, GroupId, MacAddr, Name, NodeId, VlanId, Vrid};
 use vrrp_machine::{
     AdvertInterval, Family, InvalidGroup, InvalidInterval, Priority, ReservedPriorityError,
 };
@@ -36,6 +36,8 @@ pub struct GroupPlan {
 
     /// The peer node, if it is known at startup; see [`crate::VrrpGroupHandle::set_expected_peer`].
     pub peer: Option<NodeId>,
+    /// The cluster version at startup; see [`crate::VrrpGroupHandle::set_cluster_version`].
+    pub cluster_version: ClusterVersion,
     /// The HA links on which the group exchanges heartbeats with the peer.
     pub links: Vec<HaLinkPlan>,
     /// Time between two heartbeats; `None` chooses it by [`GroupPlan::default_heartbeat_interval`].
@@ -65,6 +67,8 @@ pub struct GroupSettings {
     pub advert_interval: Duration,
     /// The virtual routers that fail over together.
     pub members: Vec<MemberPlan>,
+    /// Whether the configuration gives the router a second node, even if that has not joined.
+    pub has_two_nodes: bool,
     /// The configured source addresses of the peer's advertisements.
     pub peer_advert_sources: Vec<IpAddr>,
     /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
@@ -188,6 +192,8 @@ pub struct MemberPlan {
     pub local_addresses: Vec<IpAddr>,
     /// The routers that receive unicast advertisements instead of multicast ones.
     pub unicast_peers: Vec<IpAddr>,
+    /// The source addresses of the routers besides the peer that take part in the election; `None` admits any router.
+    pub other_routers: Option<Vec<IpAddr>>,
 }
 
 impl MemberPlan {

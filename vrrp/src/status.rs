@@ -188,6 +188,7 @@ impl GroupStatus {
                 it.device_interfaces.len(),
                 it.vrrpv2_router.map(|router| router.address),
                 it.other_router_using_same_vrid.map(|(address, _)| address),
+                it.ignored_router,
             )
         };
         let neighbor = |it: &NeighborStatus| (it.address, it.reachability, it.is_bfd_unestablished);
@@ -331,6 +332,8 @@ pub struct MemberStatus {
     /// The address of the last router that used this VRID with none of the local virtual addresses, and the time until
     /// which it counts as present.
     pub other_router_using_same_vrid: Option<(IpAddr, Instant)>,
+    /// A router that advertises the virtual addresses, and is neither the peer nor configured.
+    pub ignored_router: Option<crate::IgnoredRouter>,
     /// How often the virtual router became Active.
     pub became_active_count: u64,
     /// The number of state changes of each kind.

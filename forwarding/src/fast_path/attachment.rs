@@ -224,7 +224,7 @@ fn attach_device(
 ) -> DeviceHooks {
     let xdp_attach_result = match facts.reason_to_avoid_xdp(preference) {
         Some(reason) => Err(reason.to_owned()),
-        None => attach_xdp(program, (name, ifindex), preference),
+        None => attach_xdp(program, (name, ifindex), facts.is_veth(), preference),
     };
     if let Err(reason) = &xdp_attach_result {
         tracing::info!(device = name, reason, "not using XDP");
@@ -245,12 +245,24 @@ fn attach_device(
 fn attach_xdp(
     program: &mut Program,
     (name, ifindex): (&str, u32),
+    is_veth: bool,
     preference: Preference,
 ) -> Result<AttachMode, String> {
     let is_untagged = preference == Preference::Untagged;
     device::apply_settings(name, &XDP_SETTINGS);
     if strips_vlan_tags(name) && !is_untagged {
         return Err(NO_XDP_REASON_HIDDEN_VLAN_TAGS.to_owned());
+    }
+    if is_veth {
+        match program.attach_xdp_with_tag_check(ifindex) {
+            Ok(()) => return Ok(AttachMode::Driver),
+            Err(_) if is_untagged => {}
+            Err(error) => {
+                return Err(format!(
+                    "the veth has no native XDP that sees VLAN tags, which needs Linux 6.8 with BTF and a small MTU ({error})"
+                ));
+            }
+        }
     }
     let native = attach_hook(program, ifindex, AttachMode::Driver);
     if native.is_ok() || !is_untagged {

@@ -32,6 +32,7 @@ mod reports;
 mod segmenter;
 mod shaper_cache;
 mod syscall;
+mod tag_check;
 mod tc;
 mod tunnel_join;
 

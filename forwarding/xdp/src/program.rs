@@ -24,6 +24,7 @@ use crate::receiver::Receiver;
 use crate::reports::{ReportRing, ReportRings};
 use crate::segmenter::Segmenter;
 use crate::syscall::{duplicate_to_high_number, test_run};
+use crate::tag_check::TagCheckedProgram;
 use crate::tc;
 
 static BPF_OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
@@ -43,6 +44,8 @@ pub struct Program {
     flows: FlowMapWriter,
     report_rings: ReportRings,
     xdp_links: BTreeMap<u32, XdpLinkId>,
+    tag_checked: TagCheckedProgram,
+    tag_checked_links: BTreeMap<u32, OwnedFd>,
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     xsk_sockets: XskMap<MapData>,
     /// The index of each device's first socket in `xsk_sockets`, by ifindex.
@@ -70,6 +73,7 @@ impl Program {
         for name in [FENCE_PROGRAM, ALIVE_PROGRAM] {
             find_program::<SchedClassifier>(&mut ebpf, name)?.load()?;
         }
+        let tag_checked = TagCheckedProgram::new(&ebpf).map_err(LoadError::Mmap)?;
         let control: Array<_, [u64; CONTROL_BLOCK_U64_COUNT]> = take_map(&mut ebpf, "control")?;
         let next_hops: Array<_, [u32; NEXT_HOP_U32_COUNT]> = take_map(&mut ebpf, "next_hops")?;
         let control =
@@ -104,6 +108,8 @@ impl Program {
             flows,
             report_rings: ReportRings::new(&ebpf)?,
             xdp_links: BTreeMap::new(),
+            tag_checked,
+            tag_checked_links: BTreeMap::new(),
             tc_links: BTreeMap::new(),
             ebpf,
         };
@@ -148,6 +154,16 @@ impl Program {
         let link = find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?
             .attach_to_if_index(ifindex, mode)?;
         self.xdp_links.insert(ifindex, link);
+        Ok(())
+    }
+
+    /// Attaches native XDP to a veth, with a check that leaves frames with a hidden VLAN tag to TC. Needs Linux 6.8.
+    pub fn attach_xdp_with_tag_check(&mut self, ifindex: u32) -> Result<(), LoadError> {
+        let link = self
+            .tag_checked
+            .attach(BPF_OBJECT, FAST_PATH_PROGRAM, ifindex);
+        let link = link.map_err(|error| LoadError::Attach(crate::error::root_cause(&error)))?;
+        self.tag_checked_links.insert(ifindex, link);
         Ok(())
     }
 
@@ -265,6 +281,7 @@ impl Program {
     /// Detaches all hooks from a device.
     pub fn detach(&mut self, ifindex: u32) -> Result<(), LoadError> {
         self.first_sockets.remove(&ifindex);
+        self.tag_checked_links.remove(&ifindex);
         self.detach_tc(ifindex)?;
         if let Some(link) = self.xdp_links.remove(&ifindex) {
             find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;

@@ -350,6 +350,55 @@ pub(crate) fn test_run_with_in_place_data<T: PlainData>(
     unsafe { sys_bpf(BPF_PROG_TEST_RUN, &mut attr) }.map(drop)
 }
 
+/// The `union bpf_attr` layout of `BPF_PROG_LOAD`.
+#[repr(C)]
+struct LoadAttr {
+    program_type: u32,
+    instruction_count: u32,
+    instructions: u64,
+    license: u64,
+    _unused: [u32; 5],
+    flags: u32,
+    name: [u8; 16],
+    ifindex: u32,
+    attach_type: u32,
+}
+
+/// Loads an XDP program that is bound to a device, and attaches it in the driver. Returns the link.
+pub(crate) fn attach_device_bound_xdp(code: &[[u8; 8]], ifindex: u32) -> io::Result<OwnedFd> {
+    const BPF_PROG_LOAD: libc::c_long = 5;
+    const BPF_LINK_CREATE: libc::c_long = 28;
+    const BPF_PROG_TYPE_XDP: u32 = 6;
+    const BPF_XDP: u32 = 37;
+    const BPF_F_XDP_DEV_BOUND_ONLY: u32 = 1 << 6;
+    const XDP_FLAGS_DRV_MODE: u32 = 1 << 2;
+    let mut attr = LoadAttr {
+        program_type: BPF_PROG_TYPE_XDP,
+        instruction_count: u32::try_from(code.len()).map_err(io::Error::other)?,
+        instructions: code.as_ptr() as u64,
+        license: c"Dual MIT/GPL".as_ptr() as u64,
+        _unused: [0; 5],
+        flags: BPF_F_XDP_DEV_BOUND_ONLY,
+        name: map_name("fast_path"),
+        ifindex,
+        attach_type: BPF_XDP,
+    };
+    // SAFETY: the addresses point to `instruction_count` instructions and to a C string.
+    let program = unsafe { sys_bpf(BPF_PROG_LOAD, &mut attr) }?;
+    // SAFETY: the descriptor was just opened, and has no other owner.
+    let program = unsafe { OwnedFd::from_raw_fd(program) };
+    let mut attr = [
+        fd_number(program.as_fd())?,
+        ifindex,
+        BPF_XDP,
+        XDP_FLAGS_DRV_MODE,
+    ];
+    // SAFETY: the attribute has the first four fields of this command, and no address.
+    let link = unsafe { sys_bpf(BPF_LINK_CREATE, &mut attr) }?;
+    // SAFETY: the descriptor was just opened, and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(link) })
+}
+
 /// Calls `bpf(2)`.
 ///
 /// # Safety

@@ -124,6 +124,9 @@ fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
             fs::read_to_string(&node_toml)?.replace("/b/tandem.sock", &socket),
         )?;
     }
+    Side::BOTH
+        .into_iter()
+        .try_for_each(|it| pair.expect_closed_ports(it))?;
     let on_witness = read_files_recursively(&pair.member_dir(Member::Witness))?;
     ensure!(
         on_witness.len() == 3,
@@ -188,7 +191,7 @@ fn add_member_args(command: &mut Command, pair: &Pair, member: Member) {
 fn run_restore(pair: &Pair, file: &Path, member: Member) -> Result<Output> {
     let mut command = pair.cli_command(&["restore"]);
     add_member_args(command.arg(file), pair, member);
-    Ok(command.output()?)
+    Ok(pair.host(member).run(|| command.output())??)
 }
 
 fn expect_refusal(output: &Output, reason: &str) -> Result<()> {

@@ -91,7 +91,7 @@ impl TestCluster {
         ensure!(error_message(&refused)?.contains("node c"), "{refused:?}");
         let founded = run_init("a")?;
         ensure!(founded.status.success(), "{founded:?}");
-        Ok(())
+        self.pair.expect_closed_ports(Side::A)
     }
 
     /// Joins node b, after checking that refused attempts do not consume the token.
@@ -119,6 +119,7 @@ impl TestCluster {
         self.wait_for_voters(NODE_A, &["a"])?;
         let joined = join(self, "b", "198.18.0.2:7400")?;
         ensure!(joined.status.success(), "{joined:?}");
+        self.pair.expect_closed_ports(Side::B)?;
         self.pair.start(NODE_B)?;
         self.wait_for_voters(NODE_A, &["a", "b"])?;
         self.wait_for_voters(NODE_B, &["a", "b"])

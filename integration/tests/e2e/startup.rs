@@ -19,6 +19,7 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(members_start_without_their_ha_devices),
+    case!(failed_first_start_closes_the_ports_that_carry_no_login),
     case!(restarted_node_waits_for_the_old_process_to_release_lock_and_port),
 ];
 
@@ -75,6 +76,32 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
     })?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
+}
+
+fn failed_first_start_closes_the_ports_that_carry_no_login(sandbox: &Sandbox) -> Result<()> {
+    let edit = |_: &str, text: &str| text.replace("wan0", "wan9");
+    let files = PairOptions {
+        rewrite_generated_file: &edit,
+        ..PairOptions::default()
+    };
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let address = std::net::Ipv4Addr::new(192, 0, 2, 99);
+    pair.host(NODE_A)
+        .apply(&[NetChange::Address("lan0", ip_prefix(address, 24))])?;
+    let listener = integration::sockets::listen_tcp(pair.host(NODE_A), address.into())?;
+    let _login = integration::sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
+    for (member, arp_ignore) in [(NODE_A, "0\n"), (NODE_B, "8\n")] {
+        pair.start(member)?;
+        ensure!(!pair.wait_for_exit(member)?.success());
+        let read = || std::fs::read_to_string("/proc/sys/net/ipv4/conf/lan0/arp_ignore");
+        ensure!(pair.host(member).run(read)?? == arp_ignore);
+        let at_boot = std::fs::read_to_string(pair.member_dir(member).join("node.sysctl"))?;
+        ensure!(
+            at_boot.contains("/lan0/") && at_boot.contains("/wan9/"),
+            "{at_boot}"
+        );
+    }
+    Ok(())
 }
 
 fn restarted_node_waits_for_the_old_process_to_release_lock_and_port(

@@ -4,6 +4,7 @@ pub(crate) mod capacity;
 pub(crate) mod diagnostics;
 pub(crate) mod differential;
 pub(crate) mod fast_path;
+pub(crate) mod foreign_vrrp;
 pub(crate) mod link_layer;
 pub(crate) mod local_services;
 pub(crate) mod mdns;

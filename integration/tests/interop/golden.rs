@@ -277,16 +277,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
         pair.config_history_and_events(Side::A)?,
     );
     pair.wait_for_config_and_events(&records)?;
-    for member in [Side::B, Side::A].map(Member::Node) {
-        pair.terminate(member)?;
-        // Paths become relative to node.toml.
-        let home = pair.member_dir(member);
-        let text = fs::read_to_string(home.join("node.toml"))?;
-        fs::write(
-            home.join("node.toml"),
-            text.replace(&format!("{}/", home.display()), ""),
-        )?;
-    }
+    stop_and_make_paths_relative(&mut pair)?;
     run_in_pair_dir(&pair, "backup backup --config a/node.toml")?;
     let expected = StateReportedByRelease {
         unix_s: now_unix_s(),
@@ -303,6 +294,19 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
         archive,
         &["--exclude=metrics", "a", "b", "backup", "expected.json"],
     )
+}
+
+fn stop_and_make_paths_relative(pair: &mut Pair) -> Result<()> {
+    for member in [Side::B, Side::A].map(Member::Node) {
+        pair.terminate(member)?;
+        let home = pair.member_dir(member);
+        let text = fs::read_to_string(home.join("node.toml"))?;
+        fs::write(
+            home.join("node.toml"),
+            text.replace(&format!("{}/", home.display()), ""),
+        )?;
+    }
+    Ok(())
 }
 
 /// Runs a `tandem` command in the pair's directory.

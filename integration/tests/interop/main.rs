@@ -122,6 +122,7 @@ const SUITES: &[Suite] = &[
     ("uplinks", gateway::uplinks::CASES),
     ("on_link_gateways", gateway::on_link_gateways::CASES),
     ("trunks", gateway::trunks::CASES),
+    ("foreign_vrrp", gateway::foreign_vrrp::CASES),
     ("link_layer", gateway::link_layer::CASES),
     ("flows_api", flows_api::CASES),
     ("golden", golden::CASES),

@@ -23,7 +23,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let now = Clock::start().unix_millis() / 1_000;
     let subject = certificate_subject(args)?;
     check_addresses(machine)?;
-    let (configuration, warnings) = checked_configuration(args)?;
+    let (configuration, valid, warnings) = checked_configuration(args)?;
     let paths = MemberPaths::for_init(machine)?;
     let text = NodeToml {
         cluster: subject.cluster.as_str(),
@@ -46,6 +46,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let authority = CertificateAuthority::generate(subject.cluster.clone(), now)?;
     let valid_until = write_keys(&paths, &authority, &subject, now)?;
     files::create_new(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
+    let ports = super::ports::close(&paths.node_toml, &valid, &args.router, &args.node);
     let fingerprint = authority.certificate().fingerprint().to_string();
     let file = paths.node_toml.display().to_string();
     let warning_lines: String = warnings.iter().flat_map(|it| [it, "\n"]).collect();
@@ -53,7 +54,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
         text: format!(
             "Cluster {} is created, and this machine is its node {}.\nAuthority: {fingerprint}\nWritten: {file} \
              and {}\nNext: tandem node --config {file}\nThen, for each other machine: tandem cluster token\n\
-             For the web page: tandem create-admin\n{}{warning_lines}",
+             For the web page: tandem create-admin\n{ports}{}{warning_lines}",
             subject.cluster,
             subject.member,
             paths.identity_dir.display(),
@@ -92,8 +93,8 @@ fn write_keys(
     Ok(certificate.validity().not_after_unix_s)
 }
 
-/// Validates the configuration file for this node, and returns its absolute path and its policy warnings.
-fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String>)> {
+/// Validates the configuration file for this node, and returns its absolute path, its content and its policy warnings.
+fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, config::Valid, Vec<String>)> {
     let path = &args.configuration;
     let shown = path.display();
     let unreadable = || format!("cannot read {shown}");
@@ -110,7 +111,11 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
     if problems.iter().any(config::Problem::is_error) {
         return Err(invalid(problems));
     }
-    Ok((file, problems.iter().map(ToString::to_string).collect()))
+    Ok((
+        file,
+        valid,
+        problems.iter().map(ToString::to_string).collect(),
+    ))
 }
 
 /// Builds the certificate subject. Six random hexadecimal digits are appended to the cluster name, to distinguish

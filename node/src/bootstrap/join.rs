@@ -36,6 +36,10 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
     let secrets = MemberSecrets::from_reply(&joined)?;
     write_member_files(machine, &paths, &name, (&joined, &secrets))?;
     let mut made = join_output(&paths, &name, &joined);
+    if let Some(Ok(valid)) = joined.configuration.as_deref().map(config::load_committed) {
+        let router = joined.router.as_str();
+        made.text += &super::ports::close(&paths.node_toml, &valid, router, name.as_str());
+    }
     made.text += &setup_warnings(machine);
     Ok(made)
 }
@@ -188,6 +192,7 @@ mod tests {
             ca_certificate_pem: "certificate".to_owned(),
             ca_key_pem: Some("key".to_owned()),
             heartbeat_key: heartbeat_key.map(str::to_owned),
+            configuration: None,
         }
     }
 

@@ -54,7 +54,7 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     let mut content = backup::read_backup(&args.file)?;
     let saved = bootstrap::read(required_file(&content, NODE_TOML_FILE)?)
         .map_err(|problems| invalid_backup_error(NODE_TOML_FILE, &problems))?;
-    config::load_committed(required_file(&content, CONFIGURATION_FILE)?)
+    let valid = config::load_committed(required_file(&content, CONFIGURATION_FILE)?)
         .map_err(|problems| invalid_backup_error("configuration", &problems))?;
     let members = crate::plan::cluster::compile(&saved).members;
     let member = members.iter().find(|it| it.name.as_str() == args.node);
@@ -71,11 +71,15 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     let text = format!("# Made by `tandem restore`.\n{settings}\n{list}");
     node_toml::check(&text)?;
     let file = write_restored_files(&content, &text, &args.directory, &data_directory)?;
+    let ports = match member.kind {
+        MemberKind::Node => super::ports::close(&file, &valid, saved.router.as_str(), &args.node),
+        MemberKind::Witness => String::new(),
+    };
 
     let (cluster, kind, file) = (&saved.cluster_name, member.kind.as_str(), file.display());
     Ok(CommandOutput {
         text: format!(
-            "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
+            "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n{ports}",
             member.name
         ),
         json: json!({ "cluster": cluster.as_str(), "node": args.node, "kind": kind, "node_toml": file.to_string() }),

@@ -186,6 +186,8 @@ impl Reconciler {
         for role in self.roles.iter() {
             role.vrrp_handle
                 .set_expected_peer(self.site.peer().map(|peer| peer.id));
+            role.vrrp_handle
+                .set_cluster_version(state.cluster_version());
         }
         self.data_plane
             .replication()

@@ -175,12 +175,13 @@ pub(crate) async fn obtain_startup_config(
     control: &ControlGroupHandle,
     first: Option<&Path>,
     site: &NodeIdentity,
+    sysctl_file: &Path,
     clock: Clock,
 ) -> Result<RunningConfig, ConfigurationError> {
     let mut control_state = control.watch_committed_state();
     let proposal = match first {
         Some(path) if control_state.get().config().is_none() => {
-            Some(checked_initial_config(path, site)?)
+            Some(checked_initial_config(path, site, sysctl_file)?)
         }
         Some(_) | None => None,
     };
@@ -193,6 +194,7 @@ pub(crate) async fn obtain_startup_config(
     if let Some(path) = first {
         warn_if_initial_file_differs(path, &running);
     }
+    close_ports(sysctl_file, &running.valid, site);
     Ok(running)
 }
 
@@ -289,8 +291,13 @@ async fn wait_for_catch_up(control: &ControlGroupHandle, clock: Clock) {
 
 /// Reads the initial configuration and checks that its devices are usable on this machine, so that mistakes are
 /// reported at the first start.
-fn checked_initial_config(path: &Path, site: &NodeIdentity) -> Result<String, ConfigurationError> {
+fn checked_initial_config(
+    path: &Path,
+    site: &NodeIdentity,
+    sysctl_file: &Path,
+) -> Result<String, ConfigurationError> {
     let (text, valid) = read_initial_config(path)?;
+    close_ports(sysctl_file, &valid, site);
     match devices::device_errors(&valid, site).as_slice() {
         [] => Ok(text),
         errors => Err(ConfigurationError::UnusableDevices {
@@ -298,6 +305,11 @@ fn checked_initial_config(path: &Path, site: &NodeIdentity) -> Result<String, Co
             device_errors: devices::join_device_errors(errors),
         }),
     }
+}
+
+fn close_ports(sysctl_file: &Path, valid: &Valid, site: &NodeIdentity) {
+    let node = site.find_router_and_node(valid).ok().map(|(_, node)| node);
+    super::boot_sysctls::close_at_startup(sysctl_file, node);
 }
 
 fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationError> {

@@ -104,6 +104,9 @@ impl Actor for ServiceMonitor {
         self.add_delegated_subnet_faults();
         self.add_lease_collision_faults();
         self.add_shaping_faults();
+        for (kind, subject, message) in super::shared_links::faults(&self.view) {
+            self.add_fault(FaultImpact::Shared, kind, &subject, message);
+        }
         self.add_svr_peer_faults();
         self.add_management_faults();
         self.add_record_collector_faults();

@@ -11,7 +11,7 @@ use config::valid::{
 };
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{FailbackPolicy, HourWindow};
-use types::{Epoch, Giid, GroupId, Name, NodeId};
+use types::{ClusterVersion, Epoch, Giid, GroupId, Name, NodeId};
 use vrrp::{GroupPlan, GroupSettings, HaLinkPlan};
 use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
@@ -125,7 +125,7 @@ pub(crate) fn compile(
     (router, node): (&Router, &Node),
     (group_id, group): (GroupId, &RedundancyGroup),
     found: &DevicesByInterface,
-    initial_epoch: Epoch,
+    (initial_epoch, cluster_version): (Epoch, ClusterVersion),
     (peer, heartbeat_key): (Option<NodeId>, &SharedHmacKey),
 ) -> Option<GroupPlan> {
     let settings = group_settings((router, node), group, found)?;
@@ -144,6 +144,7 @@ pub(crate) fn compile(
         neighbors: super::neighbors::compile((router, node), group, found),
 
         peer,
+        cluster_version,
         links: heartbeat_links(bootstrap, group_id),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
@@ -163,14 +164,22 @@ pub(crate) fn group_settings(
 ) -> Option<GroupSettings> {
     // Validation made these equal for all members of the group on one node.
     let vrrp = member_devices(group, node).find_map(|device| device.vrrp)?;
+    let has_two_nodes = router.nodes.len() > 1;
+    // A single node uses VRRP only to share its addresses with other routers.
+    let admits_any_router =
+        !has_two_nodes && member_devices(group, node).all(|it| it.other_routers.is_empty());
+    let other_routers = |device| (!admits_any_router).then(|| other_vrrp_routers(router, device));
     Some(GroupSettings {
         priority: vrrp.priority,
         preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER_PRIORITY,
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         advert_interval: vrrp.interval,
         members: member_devices(group, node)
-            .flat_map(|device| virtual_routers::compile_for_device(device, found))
+            .flat_map(|device| {
+                virtual_routers::compile_for_device(device, other_routers(device).as_deref(), found)
+            })
             .collect(),
+        has_two_nodes,
         peer_advert_sources: peer_vrrp_source_addresses(router, &node.name),
         flooded_frame_forwarding: match group.standby_flood_forwarding {
             StandbyFloodForwarding::Never => vrrp::FloodedFrameForwarding::Never,
@@ -205,6 +214,17 @@ pub(crate) fn failback_policy(group: &RedundancyGroup) -> Option<(FailbackPolicy
         }),
     };
     Some((policy, revert.revert_delay))
+}
+
+/// The addresses of the third routers that take part in the election on `device`.
+fn other_vrrp_routers(router: &Router, device: &DeviceInterface) -> Vec<IpAddr> {
+    let is_of_node = |address: IpAddr| {
+        let interfaces = router.nodes.iter().flat_map(super::network_interfaces);
+        let mut addresses = interfaces.flat_map(|it| &it.addresses);
+        addresses.any(|it| it.interface.utility == Some(address))
+    };
+    let listed = device.other_routers.iter().chain(&device.unicast_peers);
+    listed.copied().filter(|it| !is_of_node(*it)).collect()
 }
 
 fn peer_vrrp_source_addresses(router: &Router, local: &Name) -> Vec<IpAddr> {

@@ -163,7 +163,7 @@ fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
         (router, node),
         group,
         &found,
-        Epoch::NONE,
+        (Epoch::NONE, types::ClusterVersion::NEWEST_SUPPORTED),
         (None, &key),
     )
     .unwrap();

@@ -13,10 +13,11 @@ use super::redundancy::{DevicesByInterface, vrrp_device_of};
 /// So does a device with PPPoE, whose sessions use that MAC address.
 pub(super) fn compile_for_device(
     device: &DeviceInterface,
+    other_routers: Option<&[IpAddr]>,
     found: &DevicesByInterface,
 ) -> Vec<MemberPlan> {
-    let [v4, v6] =
-        [Family::V4, Family::V6].map(|family| virtual_router_plan(device, family, found));
+    let [v4, v6] = [Family::V4, Family::V6]
+        .map(|family| virtual_router_plan(device, family, other_routers, found));
     // A node counts its failed links by virtual router, so their number must not depend on a lease.
     let interfaces = || device.network_interfaces.iter();
     let leases_v6 = interfaces().any(|it| it.ipv6_client.is_some() && it.pppoe.is_none());
@@ -35,6 +36,7 @@ pub(super) fn compile_for_device(
 fn virtual_router_plan(
     device: &DeviceInterface,
     family: Family,
+    other_routers: Option<&[IpAddr]>,
     found: &DevicesByInterface,
 ) -> Option<MemberPlan> {
     let vrrp = device.vrrp?;
@@ -89,6 +91,7 @@ fn virtual_router_plan(
         max_announcement_interval: vrrp.max_garp_interval,
         local_addresses: own.filter(is_of_family).collect(),
         unicast_peers: unicast_peers.filter(is_of_family).collect(),
+        other_routers: other_routers.map(<[_]>::to_vec),
         addresses,
     })
 }

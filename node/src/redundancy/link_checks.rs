@@ -28,6 +28,9 @@ const PEER_REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
 /// `PROBED_HOST_ROTATION_SECONDS`.
 const MAX_PROBED_HOSTS: usize = 32;
 const PROBED_HOST_ROTATION_SECONDS: u64 = 4;
+/// The bytes that PPPoE adds to an IP packet.
+const PPPOE_HEADER_LEN: u16 = 8;
+const ETHERNET_MTU: u16 = 1_500;
 
 type NetworksByDevice = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
 
@@ -128,10 +131,12 @@ impl LinkCheckPlanner {
         }
         let uptime = self.clock.now() - Instant::START;
         let round = usize::try_from(uptime.as_secs() / PROBED_HOST_ROTATION_SECONDS).unwrap_or(0);
+        let devices = self.data_plane.interfaces().devices();
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
                 let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);
-                (it.giid, network_check_plan(it, hosts, round))
+                let device_mtu = devices.get(&it.giid).map_or(u16::MAX, |it| it.mtu);
+                (it.giid, network_check_plan(it, device_mtu, hosts, round))
             };
             let plans = checked_interfaces(device).map(plan);
             (device.linux_device_name.clone(), plans.collect())
@@ -160,6 +165,7 @@ fn checked_interfaces(device: &DeviceInterface) -> impl Iterator<Item = &Network
 /// left.
 fn network_check_plan(
     interface: &NetworkInterface,
+    device_mtu: u16,
     neighbors: &[IpAddr],
     round: usize,
 ) -> NetworkPlan {
@@ -168,7 +174,13 @@ fn network_check_plan(
     let step = neighbors.len().div_ceil(MAX_PROBED_HOSTS).max(1);
     let sample = neighbors.iter().skip(round % step).step_by(step);
     let sample = sample.filter(|it| !gateways.contains(it));
+    let mtu = match (&interface.pppoe, &interface.pppoe_session) {
+        (None, _) => interface.mtu,
+        (Some(_), Some(session)) => session.mtu.saturating_add(PPPOE_HEADER_LEN),
+        (Some(_), None) => ETHERNET_MTU.min(interface.mtu.saturating_add(PPPOE_HEADER_LEN)),
+    };
     NetworkPlan {
+        mtu: mtu.min(device_mtu),
         vlan: interface.vlan,
         is_pppoe: interface.pppoe.is_some(),
         source: plan::virtual_routers::advertisement_source_v4(interface)

@@ -506,6 +506,18 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show ha' for the next step.",
     },
     AlarmDefinition {
+        kind: "foreign-vrrp-router", category: Category::Redundancy, severity: Severity::Major, raise_and_clear_delays_s: (1, 2),
+        cause: "A router that is not configured advertises a virtual router of the pair. The pair ignores it.",
+        impact: "Hosts on that network may send their packets to it.",
+        next_step: "Stop that router, or list it as 'vrrp other-router' if it may take the active role.",
+    },
+    AlarmDefinition {
+        kind: "frames-lost", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (1, 2),
+        cause: "A shared network passes small frames between the nodes, but not large ones, broadcasts or those of a virtual MAC address.",
+        impact: "Hosts on that network lose traffic now, or after a takeover.",
+        next_step: "Check the MTU, storm control and port security of both nodes' switch ports, and switch over if the active node's port is at fault.",
+    },
+    AlarmDefinition {
         kind: "virtual-mac", category: Category::Interface, severity: Severity::Critical, raise_and_clear_delays_s: (1, 2),
         cause: "A switch or hypervisor does not deliver frames for a virtual MAC address to the active node.",
         impact: "Hosts on that network cannot use the gateway.",

@@ -121,7 +121,7 @@ fn misplaced_keyword_error_names_the_right_block() {
         parse_errors("config authority router pair node a device-interface lan vrrp banana 10"),
         [
             "1:63 authority router pair node a device-interface lan vrrp [banana] unknown keyword -> known here: enabled, vrid, vlan, priority, advertisement-interval, preempt, \
-          use-physical-address, max-garp-interval, use-uptime-tiebreaker, accept-mode, unicast-peer"
+          use-physical-address, max-garp-interval, use-uptime-tiebreaker, accept-mode, unicast-peer, other-router"
         ]
     );
 }

@@ -7,7 +7,7 @@
 //!
 //! The header's incarnation field identifies the cluster and the redundancy group. No virtual router has VRID 0, so a
 //! node that supports only [liveness probes](crate::liveness) discards a hello without counting a drop. Readers ignore
-//! bytes between the lists and the HMAC.
+//! bytes between the lists and the HMAC, and after it.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -31,10 +31,23 @@ pub struct Hello {
     pub interface: Giid,
     /// Whether the sender receives the other node's link hellos on this interface (flag value 1).
     pub receives_peer_hellos: bool,
+    /// Whether the sender replies to tests (flag value 2).
+    pub answers_tests: bool,
+    /// Set if the hello is a test of one kind of frame, or the reply to one.
+    pub test: Option<Test>,
     /// For each interface on which link hellos are lost, one host that still replies to the sender's probes.
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
     /// Hosts that do not reply to the sender's probes, which the other node should probe too.
     pub unreachable_hosts: Vec<(Giid, IpAddr)>,
+}
+
+/// The part of a link hello that makes it a test.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Test {
+    /// The kind of test, from 1 to 15, in the upper four bits of the flags.
+    pub kind: u8,
+    /// Whether the hello is the reply (flag value 4).
+    pub is_reply: bool,
 }
 
 /// Encodes, signs and verifies the link hellos of one redundancy group.
@@ -60,7 +73,11 @@ impl Codec {
 
     /// Returns the frame for `hello`, with the first [`MAX_HOSTS`] hosts of each list.
     pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
-        let mut body = vec![hello.node.0, hello.receives_peer_hellos.into()];
+        let test = hello
+            .test
+            .map(|it| it.kind << 4 | u8::from(it.is_reply) << 2);
+        let flags = u8::from(hello.receives_peer_hellos) | u8::from(hello.answers_tests) << 1;
+        let mut body = vec![hello.node.0, flags | test.unwrap_or(0)];
         body.extend(hello.interface.0.to_be_bytes());
         write_hosts(&mut body, &hello.reachable_hosts);
         write_hosts(&mut body, &hello.unreachable_hosts);
@@ -90,6 +107,11 @@ impl Codec {
             node: NodeId(node),
             interface: Giid(u16::from_be_bytes([high, low])),
             receives_peer_hellos: flags & 1 != 0,
+            answers_tests: flags & 2 != 0,
+            test: (flags >> 4 != 0).then_some(Test {
+                kind: flags >> 4,
+                is_reply: flags & 4 != 0,
+            }),
             reachable_hosts: read_hosts(&mut lists)?,
             unreachable_hosts: read_hosts(&mut lists)?,
         };
@@ -140,6 +162,11 @@ mod tests {
                     node: NodeId(node),
                     interface: Giid(interface),
                     receives_peer_hellos,
+                    answers_tests: node & 1 != 0,
+                    test: (node >= 16).then_some(Test {
+                        kind: node >> 4,
+                        is_reply: node & 2 != 0,
+                    }),
                     unreachable_hosts: reachable_hosts.iter().rev().step_by(3).copied().collect(),
                     reachable_hosts,
                 },

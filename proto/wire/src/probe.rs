@@ -11,6 +11,8 @@
 //!   0      1            2 … 4         5
 //!   mark   links down   epoch count   node
 //! ```
+//!
+//! A [signature](crate::signed_vrrp) follows the ARP packet as padding, or the payload in a longer nonce.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -30,13 +32,29 @@ const CONFLICT_PROBE_FIRST_BYTES: [u8; 2] = [0x72, 0x76];
 const NONCE_PREFIX: [u8; 8] = *b"tandem\0\x01";
 /// The offset of the nonce: the fixed part of a neighbour solicitation, plus the option's type and length.
 const NONCE_OFFSET: usize = 24 + 2;
+/// The length of an untagged ARP frame without padding.
+const ARP_FRAME_LEN: usize = 14 + 28;
 
 /// Writes into `out` a conflict probe for `address`, sent from the device's own `mac`.
 pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictProbe) {
+    write_with_signature(out, mac, (address, probe), &[]);
+}
+
+pub(crate) fn encode_payload(probe: ConflictProbe) -> [u8; 6] {
     let [one_way, two_way] = CONFLICT_PROBE_FIRST_BYTES;
     let mark = if probe.hears_us { two_way } else { one_way };
     let [.., high, middle, low, node] = ConflictProbe::truncate_epoch(probe.epoch).0.to_be_bytes();
-    let payload = [mark, probe.links_down, high, middle, low, node];
+    [mark, probe.links_down, high, middle, low, node]
+}
+
+/// Writes a conflict probe and its `signature`, whose length must be a multiple of eight.
+pub(crate) fn write_with_signature(
+    out: &mut Vec<u8>,
+    mac: MacAddr,
+    (address, probe): (IpAddr, ConflictProbe),
+    signature: &[u8],
+) {
+    let payload = encode_payload(probe);
     match address {
         IpAddr::V4(ip) => {
             let target = arp::HostAddresses {
@@ -44,20 +62,31 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictPr
                 ip,
             };
             build::arp_probe(out, mac, target);
+            out.extend_from_slice(signature);
         }
         IpAddr::V6(ip) => {
-            build::duplicate_address_probe(out, mac, ip, &[&NONCE_PREFIX[..], &payload].concat());
+            let nonce = [&NONCE_PREFIX[..], &payload, signature].concat();
+            build::duplicate_address_probe(out, mac, ip, &nonce);
         }
     }
 }
 
 /// Parses a conflict probe into the probed address and its content; `None` for any other frame.
 pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
-    let (address, payload) = match packet::parse(frame).ok()? {
+    parse_with_signature(frame).map(|(address, probe, _)| (address, probe))
+}
+
+/// Parses a conflict probe, and also returns the bytes that follow it.
+pub(crate) fn parse_with_signature(frame: &[u8]) -> Option<(IpAddr, ConflictProbe, &[u8])> {
+    let (address, payload, rest) = match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
             let asks = packet.operation == arp::Operation::Request;
-            (asks && packet.sender.ip == Ipv4Addr::UNSPECIFIED)
-                .then_some((packet.target.ip.into(), packet.target.mac.0))?
+            let padding = frame.get(ARP_FRAME_LEN..)?;
+            (asks && packet.sender.ip == Ipv4Addr::UNSPECIFIED).then_some((
+                packet.target.ip.into(),
+                packet.target.mac.0,
+                padding,
+            ))?
         }
         Frame::Ip(packet) => {
             let Payload::Ndp(ndp::Message::NeighborSolicitation { target, .. }) = packet.payload
@@ -66,9 +95,12 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
             };
             let message = frame.get(packet.layout.l4_offset..packet.layout.ip_end)?;
             let (before, nonce) = message.split_at_checked(NONCE_OFFSET)?;
-            let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::OPTION_NONCE, 2]);
+            let units = u8::try_from((2 + nonce.len()) / 8).ok()?;
+            let is_probe =
+                packet.src.is_unspecified() && before.ends_with(&[ndp::OPTION_NONCE, units]);
             let payload = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
-            (target.into(), payload.try_into().ok()?)
+            let (payload, rest) = payload.split_first_chunk()?;
+            (target.into(), *payload, rest)
         }
     };
     let [mark, links_down, high, middle, low, node] = payload;
@@ -80,7 +112,7 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
             .position(|known| *known == mark)?
             == 1,
     };
-    probe.sender().and(Some((address, probe)))
+    probe.sender().and(Some((address, probe, rest)))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub const HEADER_LEN: usize = 8;
 /// The largest Max Advertise Interval, in centiseconds: twelve bits.
 pub const MAX_INTERVAL_CS: u16 = 0x0fff;
 
-const VERSION_3_ADVERTISEMENT: u8 = 0x31;
+pub(crate) const VERSION_3_ADVERTISEMENT: u8 = 0x31;
 pub(crate) const CHECKSUM_OFFSET: usize = 6;
 
 /// The fixed fields of a VRRP advertisement, which are the same for both address families.

@@ -162,6 +162,16 @@ impl Group {
         self.highest_epoch
     }
 
+    /// Whether `source` is a configured or learned source address of the peer's advertisements.
+    pub fn is_peer_advert_source(&self, source: std::net::IpAddr) -> bool {
+        self.peer.is_advert_source(source)
+    }
+
+    /// The configured advertisement interval.
+    pub const fn advert_interval(&self) -> crate::AdvertInterval {
+        self.plan.interval
+    }
+
     /// Iterates over the members' virtual routers, in the order of `GroupPlan::members`.
     pub fn virtual_routers(&self) -> impl Iterator<Item = (MemberId, &VirtualRouter)> {
         self.members.iter().map(|it| (it.id, &it.router))

@@ -11,11 +11,14 @@
 //!                                  VirtualRouter × members (LAN v4, LAN v6, WAN v4, WAN v6 …)
 //! ```
 
+pub mod admission;
 pub mod advert;
 pub mod election;
 pub mod fast_detection;
+pub mod frame_tests;
 pub mod group;
 pub mod link_check;
+pub mod replay;
 pub mod router;
 pub mod timers;
 pub mod tracking;

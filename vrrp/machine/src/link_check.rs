@@ -293,6 +293,11 @@ impl DeviceCheck {
         }
     }
 
+    /// The MAC address of the peer's device, while its hellos arrive.
+    pub fn peer_mac(&self) -> Option<MacAddr> {
+        self.peer.map(|(mac, _)| mac)
+    }
+
     /// Whether the peer's hellos arrive on any VLAN.
     pub const fn receives_peer_hellos(&self) -> bool {
         self.peer.is_some()

@@ -68,7 +68,7 @@ impl Driver {
                 self.stop_announcing(done);
             }
             Action::Advertise { member, priority } => {
-                self.advertise(member, priority);
+                self.advertise(member, priority, now);
                 if priority == Priority::RELEASE_ACTIVE_ROLE {
                     let again = (1..=PRIORITY_ZERO_REPEATS)
                         .map(|n| (now + PRIORITY_ZERO_REPEAT_INTERVAL * n, member));
@@ -84,8 +84,9 @@ impl Driver {
                 }
             }
             Action::Probe(probe) => {
+                let is_signed = self.uses_signatures();
                 for member in self.members.iter_mut().filter(|member| member.link_up) {
-                    member.send_conflict_probe(probe);
+                    member.send_conflict_probe(probe, is_signed.then_some(&mut self.signer), now);
                 }
             }
             Action::Heartbeat => self.send_heartbeats(now),
@@ -106,12 +107,13 @@ impl Driver {
         }
     }
 
-    fn advertise(&mut self, member: MemberId, priority: Priority) {
+    fn advertise(&mut self, member: MemberId, priority: Priority, now: Instant) {
+        let signer = self.sends_signed_copies(now).then_some(&mut self.signer);
         let router = self.group.virtual_routers().find(|(id, _)| *id == member);
         if let Some((_, router)) = router
             && let Some(member) = self.members.get_mut(usize::from(member.0))
         {
-            member.advertise(priority, router.plan().interval);
+            member.advertise(priority, router.plan().interval, signer, now);
         }
     }
 
@@ -193,7 +195,7 @@ impl Driver {
 
     pub(super) fn repeat_priority_zero(&mut self, now: Instant) {
         while let Some((_, member)) = self.resign_repeats.pop_front_if(|(at, _)| *at <= now) {
-            self.advertise(member, Priority::RELEASE_ACTIVE_ROLE);
+            self.advertise(member, Priority::RELEASE_ACTIVE_ROLE, now);
         }
     }
 

@@ -41,16 +41,27 @@ impl Driver {
         let own = is_active.then(|| self.group.state_for_heartbeat(false, now).boot);
         let is_realtime = matches!(self.scheduling, ThreadScheduling::Fifo(_));
         let mut has_replied = false;
+        // The virtual routers of a device receive the same frames, and the first one answers the tests among them.
+        let mut last_device = None;
         for member in &mut self.members {
+            let index = member.plan.resolved_device.map(|it| it.index);
+            let is_first_of_device = std::mem::replace(&mut last_device, index) != index;
             let mut hellos = Vec::new();
-            let other = |frame: &[u8]| hellos.extend(self.link_checks.parse_hello(frame));
+            let other = |frame: &[u8]| {
+                let hello = self.link_checks.parse_hello(frame);
+                hellos.extend(hello.map(|it| (it, frame.len())));
+            };
             let (plan, asked, buffer) = (&member.plan, self.watch.peer_boot, &mut self.buffer);
             has_replied |=
                 member
                     .liveness_prober
                     .receive(plan, own, asked, is_realtime, buffer, other);
-            for hello in hellos {
-                self.link_checks.on_hello(member, is_active, hello);
+            for (hello, length) in hellos {
+                if hello.1.test.is_none() {
+                    self.link_checks.on_hello(member, is_active, hello);
+                } else if is_first_of_device {
+                    self.link_checks.on_test(member, &hello, length);
+                }
             }
         }
         if has_replied {

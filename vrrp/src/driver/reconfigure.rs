@@ -52,6 +52,9 @@ impl Driver {
         }
         // Pending priority 0 repeats refer to the old member IDs.
         self.resign_repeats.clear();
+        if self.plan.settings.advert_interval != wanted.settings.advert_interval {
+            self.interval_settles_at = now + vrrp_machine::CONFIG_CHANGE_GRACE_PERIOD;
+        }
         self.plan.settings.clone_from(&wanted.settings);
         self.links.set_timers(&self.plan);
         self.neighbors.set_interval(self.group.tracking_interval());

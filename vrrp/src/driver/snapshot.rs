@@ -74,7 +74,7 @@ impl Driver {
 
     fn build_group_status(&self, now: Instant) -> GroupStatus {
         let members = self.members.iter().zip(self.group.virtual_routers());
-        let members = members.map(|(member, (_, router))| member.status(router));
+        let members = members.map(|(member, (_, router))| member.status(router, now));
         let neighbor_skew = self.neighbors.peer_detection_lag();
         GroupStatus {
             is_simulating_failure: self.group.is_simulating_failure(),

@@ -26,6 +26,7 @@ fn loopback_link() -> (UdpSocket, HaLinks) {
         neighbors: Vec::new(),
 
         peer: None,
+        cluster_version: types::ClusterVersion::NEWEST_SUPPORTED,
         links: vec![HaLinkPlan {
             name: "ha0".into(),
             local: SocketAddr::from(([127, 0, 0, 1], 0)),

@@ -77,7 +77,8 @@ pub(super) fn save_and_apply(device: &str, settings: &[Setting]) -> Vec<(Setting
     failures
 }
 
-/// Restores the original values of `settings` on `device`, unless the device has been recreated.
+/// Restores the original values of `settings` on `device`, unless the device has been recreated. The kernel's IP stack
+/// stays off until the operator releases the device.
 pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>) {
     let current = lookup::query_device(device).ok().map(|it| it.ifindex);
     let mut is_changed = false;
@@ -87,6 +88,7 @@ pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>)
         is_changed |= entry.is_some();
         if let Some((ifindex, value)) = entry
             && current == Some(ifindex)
+            && !matches!(setting, Setting::Sysctl(..))
             && let Err(error) = setting.write(device, &value)
         {
             tracing::warn!(device, setting = setting.name(), %error, "cannot restore a device setting");

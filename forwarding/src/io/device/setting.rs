@@ -59,8 +59,7 @@ pub(crate) fn strips_vlan_tags(device: &str) -> bool {
 }
 
 impl Setting {
-    /// All device settings, in the order in which they are restored: IPv6 is enabled again only after `accept_ra` is
-    /// restored.
+    /// All device settings.
     pub(super) fn all() -> impl Iterator<Item = Self> {
         let settings = REQUIRED_DEVICE_SETTINGS.into_iter().chain(NO_GRO);
         settings

@@ -259,9 +259,18 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
         ],
     )?
     .expect_success("is committed")?;
+    ensure!(release_port(&pair, "dmz0")?.status.success());
     wait::until_true("the original settings", || {
         Ok(dmz_device_settings(host)? == original)
     })
+}
+
+/// Runs `tandem release-port` on the machine of node b.
+fn release_port(pair: &Pair, device: &str) -> Result<std::process::Output> {
+    let member = Member::Node(Side::B);
+    let mut command = pair.cli_command(&["release-port", device, "--config"]);
+    command.arg(pair.member_dir(member).join("node.toml"));
+    Ok(pair.host(member).run(|| command.output())??)
 }
 
 /// Waits until the kernel's ARP and IPv6 on `device` of node b are disabled (`is_closed`) or enabled, both now and in
@@ -340,6 +349,31 @@ fn disabled_interface_keeps_kernel_arp_and_ipv6_turned_off(sandbox: &Sandbox) ->
     wait_for_kernel_ip_disabled(&pair, "dmz0", true)?;
 
     let delete = format!("delete config authority {DEVICE_PATH_PREFIX} dmz");
-    edit(&pair, &[delete])?.expect_success("Linux takes back dmz0 of node b")?;
-    wait_for_kernel_ip_disabled(&pair, "dmz0", false)
+    let is_released = release_port(&pair, "dmz0")?.status.success();
+    ensure!(!is_released, "a configured port was released");
+    edit(&pair, &[delete])?.expect_success("Linux cannot use dmz0 of node b")?;
+    check_removed_port_stays_closed_until_released(&pair, "dmz0")
+}
+
+fn check_removed_port_stays_closed_until_released(pair: &Pair, device: &str) -> Result<()> {
+    let (host, span) = (
+        &pair.network.node(Side::B).host,
+        std::time::Duration::from_secs(3),
+    );
+    let expect_ipv6_disabled = |value: &str| {
+        wait::check_repeatedly_for(span, || {
+            ensure!(
+                read_sysctl(host, &format!("ipv6/conf/{device}/disable_ipv6"))?.trim() == value
+            );
+            Ok(())
+        })
+    };
+    expect_ipv6_disabled("1")?;
+    // A recreated device starts with the kernel's defaults.
+    run_on_host(host, &format!("ip link delete {device}"))?;
+    run_on_host(host, &format!("ip link add {device} up type veth"))?;
+    wait_for_kernel_ip_disabled(pair, device, true)?;
+    ensure!(release_port(pair, device)?.status.success());
+    wait_for_kernel_ip_disabled(pair, device, false)?;
+    expect_ipv6_disabled("0")
 }

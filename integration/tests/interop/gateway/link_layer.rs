@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{
-    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, frame_sender, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, expect_no_datagram,
+    frame_sender, receive_datagram, udp_round_trip,
 };
 use integration::{Pair, PairOptions, wait};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::link::PortConfig;
@@ -23,6 +25,8 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(neighbor_discovery_works_behind_an_mld_snooping_switch),
     case!(advertisements_from_other_vlans_or_addresses_cause_no_failover),
+    case!(frames_of_an_unconfigured_vlan_are_not_forwarded_at_any_level),
+    case!(port_that_drops_one_kind_of_frame_ends_the_verdict_protected),
     case!(large_frames_leave_by_a_device_without_tso),
     case!(two_subnets_of_one_interface_reach_each_other),
 ];
@@ -114,6 +118,108 @@ fn advertisements_from_other_vlans_or_addresses_cause_no_failover(sandbox: &Sand
     wait::until_true("the sender to be learned", || {
         Ok(pair.show(active, "arp")?.to_string().contains("192.0.2.77"))
     })
+}
+
+fn frames_of_an_unconfigured_vlan_are_not_forwarded_at_any_level(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    pair.network.enable_xdp_redirect()?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    pair.wait_until_ready()?;
+    pair.kill(Member::Node(Side::B))?;
+    let file = pair.member_dir(Member::Node(Side::A)).join("node.toml");
+    let text = std::fs::read_to_string(&file)?;
+    let mut link = frame_sender(&pair.network.client, "lan0")?;
+    for level in ["auto", "xdp", "tc", "off"] {
+        pair.kill(Member::Node(Side::A))?;
+        std::fs::write(&file, super::with_fast_path(level, "node.toml", &text))?;
+        pair.start(Member::Node(Side::A))?;
+        pair.wait_until_active(Side::A)?;
+        let client = bind_udp(&pair.network.client, CLIENT.into())?;
+        let server = bind_udp(&pair.network.server, SERVER.into())?;
+        let tap = pair
+            .network
+            .client
+            .run(|| lab::sys::open_frame_receiver("lan0"))??;
+        let tap = std::net::UdpSocket::from(tap);
+        tap.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+        client.send_to(b"copied", server.local_addr()?)?;
+        receive_datagram(&server)?;
+        let frame = wait::until("the frame", || {
+            let mut frame = vec![0; 2_000];
+            let length = tap.recv(&mut frame)?;
+            frame.truncate(length);
+            Ok(frame.ends_with(b"copied").then_some(frame))
+        })?;
+        // The flow is offloaded after its first replies.
+        for round_trips in [0, 20] {
+            for _ in 0..round_trips {
+                udp_round_trip(&client, &server, 100, WAN_ADDRESS.into())?;
+            }
+            link.send_to(&with_vlan_tag(frame.clone(), 99), None)
+                .transpose()?;
+            expect_no_datagram(&server, Duration::from_millis(200)).context(level)?;
+            link.send_to(&frame, None).transpose()?;
+            ensure!(receive_datagram(&server)?.0 == b"copied");
+        }
+    }
+    Ok(())
+}
+
+fn port_that_drops_one_kind_of_frame_ends_the_verdict_protected(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    for (side, hook, frames, finding) in [
+        (active, "postrouting", "meta length gt 1400", "full MTU"),
+        (
+            active.other(),
+            "prerouting",
+            "meta length gt 1400",
+            "full MTU",
+        ),
+        (
+            active,
+            "postrouting",
+            "ether daddr ff:ff:ff:ff:ff:ff",
+            "broadcasts",
+        ),
+        (
+            active,
+            "prerouting",
+            "ether saddr 00:00:5e:00:01:0a",
+            "virtual MAC",
+        ),
+        (
+            active,
+            "postrouting",
+            "ether daddr 00:00:5e:00:02:0a",
+            "virtual MAC",
+        ),
+    ] {
+        pair.wait_for_ha_verdict(active, "protected")?;
+        let key = if hook == "prerouting" {
+            "iifname"
+        } else {
+            "oifname"
+        };
+        let port = pair.network.node(side).lan.name();
+        let rules = format!(
+            "nft add table bridge faults; add chain bridge faults lan {{ type filter hook {hook} priority 0; }}; \
+             add rule bridge faults lan {key} {port} {frames} drop"
+        );
+        run_on_host(pair.network.switch.host(), &rules)?;
+        for side in Side::BOTH {
+            wait::until_true(frames, || {
+                let reply = pair.show(side, "ha")?.to_string();
+                Ok(reply.contains(finding)
+                    && reply.contains("are lost")
+                    && !reply.contains("\"protected\""))
+            })?;
+        }
+        run_on_host(pair.network.switch.host(), "nft flush ruleset")?;
+    }
+    pair.wait_for_ha_verdict(active, "protected")?;
+    pair.expect_no_failover(active, Duration::from_millis(200))
 }
 
 fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {

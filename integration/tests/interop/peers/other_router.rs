@@ -30,6 +30,8 @@ pub(crate) use vrrpd::Vrrpd;
 const NO_TAKEOVER_CHECK_TIME: Duration = Duration::from_secs(2);
 /// The host part of the third-party router's own addresses. Tandem's nodes have 2 and 3.
 const OTHER_ROUTER_HOST_NUMBER: u8 = 4;
+/// The source address of the third-party router's multicast IPv6 advertisements.
+const OTHER_ROUTER_LINK_LOCAL: &str = "fe80::4";
 /// The virtual router's link-local address.
 const VIRTUAL_LINK_LOCAL: &str = "fe80::5e00:20a";
 
@@ -56,7 +58,24 @@ pub(crate) fn router_stays_backup_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandb
 }
 
 pub(crate) fn router_hands_over_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let edit = |name: &str, text: &str| {
+        let mut text = text.to_owned();
+        for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
+            let vrrp =
+                format!("config authority router pair node {node} device-interface lan vrrp");
+            let _infallible = writeln!(
+                text,
+                "{vrrp} other-router 192.0.2.{OTHER_ROUTER_HOST_NUMBER}"
+            );
+            let _infallible = writeln!(text, "{vrrp} other-router {OTHER_ROUTER_LINK_LOCAL}");
+        }
+        text
+    };
+    let options = PairOptions {
+        rewrite_generated_file: &edit,
+        ..PairOptions::default()
+    };
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, options)?;
     let other = R::start(&pair, 200)?;
     check_takeover_from_other_router(&other, &mut pair).map(drop)
 }

@@ -129,6 +129,33 @@ pub(super) fn only_a_failed_node_is_replaced_after_a_refusal_or_carrier_loss(
     })
 }
 
+/// Checks that a LAN host that advertises the virtual router with a node's address stops no service, also during a takeover
+/// without the HA link.
+pub(super) fn foreign_vrrp_router_stops_no_service(sandbox: &Sandbox) -> Result<()> {
+    use crate::gateway::foreign_vrrp::{Sender, advertisements};
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
+        let active = run.await_ha_status_protected()?;
+        let hosts = run.cluster.topology.lans.first().context("no LAN")?;
+        let frames = advertisements(active.lan_address(), "fe80::77".parse()?)?;
+        let sender = Sender::start(&hosts.static_host, super::topology::HOST_DEVICE, frames)?;
+        let faults = [
+            Fault::Node(
+                active,
+                NodeFault::Link(HA_DEVICE, LinkFault::DropsAllFrames),
+            ),
+            Fault::Node(active, NodeFault::Killed),
+        ];
+        for fault in faults {
+            run.check_invariants_for(Duration::from_secs(5))?;
+            run.inject(fault)?;
+        }
+        run.await_working_services()?;
+        drop(sender);
+        faults.into_iter().try_for_each(|it| run.repair(it))?;
+        run.await_recovery().map(drop)
+    })
+}
+
 pub(super) fn dead_wan_port_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     expect_failover_for_each(sandbox, SiteSpec::new(SiteLayout::Setup), &[DEAD_WAN_PORT])
 }

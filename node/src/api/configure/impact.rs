@@ -94,7 +94,7 @@ fn describe_pppoe_redials(old: &Router, new: &Router) -> Option<String> {
     ))
 }
 
-/// Returns a warning about the devices that `new` no longer configures, on which Linux re-enables its IP stack.
+/// Returns a note about the devices that `new` no longer configures, which stay closed to Linux.
 ///
 /// All such devices of the peer are listed, because this node cannot see whether they are up.
 fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
@@ -116,11 +116,12 @@ fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> O
             }
         }
     }
-    (!released.is_empty()).then(|| format!(
-        "Warning: Linux takes back {}. While such a device is up, hosts on its link can reach the node's own \
-         services, such as ssh. Set it down, or keep its device-interface with 'enabled false'.",
-        format_names(&released)
-    ))
+    (!released.is_empty()).then(|| {
+        format!(
+            "Note: Linux cannot use {} until you run 'tandem release-port DEVICE' on that machine.",
+            format_names(&released)
+        )
+    })
 }
 
 /// Warns about the SVR peers of `router` that have not announced support for session health checks.

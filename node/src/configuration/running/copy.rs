@@ -13,32 +13,26 @@ use super::RunningConfig;
 pub(crate) const RUNNING_CONFIG_FILE: &str = "running.conf";
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The actor that keeps a file equal to the output of `render` for the running configuration.
-pub(crate) struct ConfigFileWriter<R> {
-    pub(crate) file: (PathBuf, files::ReadAccess),
-    /// A description of the written file, for log messages.
-    pub(crate) description: &'static str,
-    pub(crate) render: R,
-    pub(crate) running: watch::Receiver<RunningConfig>,
+/// The actor that keeps a file equal to the text of the running configuration.
+struct ConfigFileWriter {
+    path: PathBuf,
+    running: watch::Receiver<RunningConfig>,
     /// When a failed write is retried; `None` if the last write succeeded.
-    pub(crate) retry_at: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 pub(crate) fn running_config_writer(
     data_directory: &Path,
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor + use<> {
-    let path = data_directory.join(RUNNING_CONFIG_FILE);
     ConfigFileWriter {
-        file: (path, files::ReadAccess::Owner),
-        description: "the copy of the running configuration",
-        render: |it: &RunningConfig| it.commit_record.text.clone(),
+        path: data_directory.join(RUNNING_CONFIG_FILE),
         running,
         retry_at: None,
     }
 }
 
-impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for ConfigFileWriter<R> {
+impl Actor for ConfigFileWriter {
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -50,17 +44,17 @@ impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for ConfigFileWrite
     }
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
-        let (path, readers) = &self.file;
-        let text = (self.render)(&self.running.get_and_mark_seen());
+        let running = self.running.get_and_mark_seen();
+        let (path, text) = (&self.path, &running.commit_record.text);
         let is_current = std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
         let written = if is_current {
             Ok(())
         } else {
-            files::replace(path, &text, *readers)
+            files::replace(path, text, files::ReadAccess::Owner)
         };
         // Log only the first failure: the write is retried indefinitely.
         if let (Err(error), None) = (&written, self.retry_at) {
-            tracing::warn!(%error, "cannot write {}", self.description);
+            tracing::warn!(%error, "cannot write the copy of the running configuration");
         }
         self.retry_at = written.is_err().then_some(now + WRITE_RETRY_INTERVAL);
     }

@@ -144,6 +144,7 @@ fn prefix_changes_neither_vrrp_advertisements_nor_the_interfaces_of_frr() {
         let (router, node) = first_node(valid);
         let members = virtual_routers::compile_for_device(
             &node.device_interfaces[0],
+            None,
             &DevicesByInterface::new(),
         );
         let members: Vec<_> = members

@@ -23,7 +23,7 @@ config authority router pair node b mirror a
 fn uplink_members(valid: &Valid) -> Vec<MemberPlan> {
     let mut devices = super::first_node(valid).1.device_interfaces.iter();
     let wan = devices.find(|it| it.name.as_str() == "wan").unwrap();
-    compile_for_device(wan, &DevicesByInterface::new())
+    compile_for_device(wan, None, &DevicesByInterface::new())
 }
 
 #[test]

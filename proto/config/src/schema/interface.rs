@@ -153,6 +153,24 @@ pub static UNICAST_PEER: Branch = Branch::list(
            address family, none of that family goes to the multicast group.",
 );
 
+/// Key of a VRRP `other-router` entry: the source address of that router's advertisements.
+pub static OTHER_ROUTER_ADDRESS: Leaf = Leaf::new_causing_failover(
+    "ip-address",
+    Kind::Address,
+    "The source address of its advertisements: its own IPv4 address, or its link-local IPv6 address.",
+)
+.required();
+
+/// A third router that takes part in the election.
+pub static OTHER_ROUTER: Branch = Branch::list(
+    "other-router",
+    &[&OTHER_ROUTER_ADDRESS],
+    &[Item::Leaf(&DESCRIPTION)],
+    "A third router that may take the virtual addresses, and with them the whole redundancy-group. A pair ignores all routers \
+     but these and its unicast peers. A router with one node does so once its group lists one.",
+)
+.min_cluster_version(ClusterVersion::V18);
+
 /// The `vrrp` container: the virtual router that owns a port's addresses.
 pub static VRRP: Branch = Branch::container(
     "vrrp",
@@ -168,6 +186,7 @@ pub static VRRP: Branch = Branch::container(
         Item::Leaf(&USE_UPTIME_TIEBREAKER),
         Item::Leaf(&ACCEPT_MODE),
         Item::Branch(&UNICAST_PEER),
+        Item::Branch(&OTHER_ROUTER),
     ],
     "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
 );

@@ -23,6 +23,8 @@ pub struct DeviceInterface {
     pub vrrp: Option<Vrrp>,
     /// Routers that receive VRRP advertisements by unicast, instead of by their address family's multicast group.
     pub unicast_peers: Vec<IpAddr>,
+    /// The source addresses of the third routers that take part in the VRRP election.
+    pub other_routers: Vec<IpAddr>,
     /// The logical interfaces on the port, one per VLAN.
     pub network_interfaces: Vec<NetworkInterface>,
 }

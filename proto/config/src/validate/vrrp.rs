@@ -1,4 +1,4 @@
-//! Validates the VRRP VLAN, address owners and unicast peers.
+//! Validates the VRRP VLAN, address owners, unicast peers and other routers.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,8 @@ use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{
-    ACCEPT_MODE, UNICAST_PEER, VRRP, VRRP_PRIORITY, VRRP_UNICAST_PEER_ADDRESS, VRRP_VLAN,
+    ACCEPT_MODE, OTHER_ROUTER, OTHER_ROUTER_ADDRESS, UNICAST_PEER, VRRP, VRRP_PRIORITY,
+    VRRP_UNICAST_PEER_ADDRESS, VRRP_VLAN,
 };
 use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
@@ -30,7 +31,11 @@ pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
             let next_step = "keep those that can take its addresses over";
             findings.error(peer.block_problem(reason, next_step));
         }
-        if let Some(half) = router.counterpart_device(device) {
+        let half = router.counterpart_device(device);
+        for other in vrrp.blocks(&OTHER_ROUTER) {
+            check_other_router(device, half, other, findings);
+        }
+        if let Some(half) = half {
             check_unicast_peers_include_other_node(vrrp, half, findings);
             check_vrrp_matches_peer_node(router, device, half, findings);
         }
@@ -119,6 +124,50 @@ fn check_owner_priority_settings(router: &Router<'_>, vrrp: &Block, findings: &m
         let next_step = "remove it, or type a priority of 254 or less";
         findings.error(vrrp.leaf_problem(&ACCEPT_MODE, reason, next_step));
     }
+}
+
+/// Checks that an `other-router` can be the source of advertisements on `device`, and that the peer's `half` lists it too.
+fn check_other_router(
+    device: &Device<'_>,
+    half: Option<&Device<'_>>,
+    other: &Block,
+    findings: &mut Findings,
+) {
+    let Some(address) = other.get_if_valid::<IpAddr>(&OTHER_ROUTER_ADDRESS) else {
+        return;
+    };
+    let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let interface = device.vrrp_advertising_interface();
+    let halves = [device].into_iter().chain(half);
+    let mut interfaces = halves.flat_map(|it| &it.interfaces);
+    let is_listed = |vrrp: &Block| {
+        let mut listed = vrrp.blocks(&OTHER_ROUTER);
+        listed.any(|it| it.get_if_valid(&OTHER_ROUTER_ADDRESS) == Some(address))
+    };
+    let (reason, next_step) = if interface.is_none() {
+        (
+            "this port neither sends nor receives advertisements",
+            "give its address a utility-ip-address on each node",
+        )
+    } else if interfaces.any(|it| it.has_own_address(address)) {
+        (
+            "it is an address of this router itself",
+            "type the other router's own address",
+        )
+    } else if !is_link_local && interface.is_some_and(|it| it.subnet_of(address).is_none()) {
+        (
+            "it is in no subnet of the VLAN that carries the advertisements",
+            "type the other router's address on this link",
+        )
+    } else if half.is_some_and(|it| !it.vrrp.is_some_and(is_listed)) {
+        (
+            "the other node does not list it, and would take the role from it",
+            "add it on both nodes",
+        )
+    } else {
+        return;
+    };
+    findings.error(other.leaf_problem(&OTHER_ROUTER_ADDRESS, reason, next_step));
 }
 
 fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {

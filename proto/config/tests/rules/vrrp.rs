@@ -59,6 +59,31 @@ fn unicast_peers_must_be_on_link_and_include_the_other_node() {
 }
 
 #[test]
+fn other_router_must_be_a_third_router_on_the_link_and_listed_on_both_nodes() {
+    let line = |node, address| {
+        format!("{node} device-interface lan vrrp other-router {address} ip-address {address}")
+    };
+    for address in ["192.0.2.9", "fe80::9"] {
+        let valid = TestConfig::baseline()
+            .with_line(&line("A", address))
+            .with_line(&line("B", address))
+            .assert_valid();
+        let listed = &valid.routers()[0].nodes[1].device_interfaces[0].other_routers;
+        assert_eq!(listed, &[address.parse::<std::net::IpAddr>().unwrap()]);
+    }
+    for (address, reason) in [
+        ("203.0.113.9", "in no subnet"),
+        ("192.0.2.3", "of this router itself"),
+        ("192.0.2.9", "does not list it"),
+    ] {
+        let path = format!("{LAN_VRRP_PATH} other-router {address} ip-address");
+        TestConfig::baseline()
+            .with_line(&line("A", address))
+            .assert_errors(&[(&path, reason)]);
+    }
+}
+
+#[test]
 fn accept_mode_must_match_on_both_nodes() {
     TestConfig::baseline()
         .with_line("A device-interface lan vrrp accept-mode false")

@@ -206,7 +206,19 @@ fn check_ospf_liveness_and_link_hellos(frame: &[u8]) {
         let again = hellos.write(MacAddr::BROADCAST, src, &hello);
         assert_eq!(hellos.parse(&again), Some((src, hello)));
     }
-    if let Some((address, text)) = probe::parse(frame) {
+    let signed = wire::signed_vrrp::Codec::new("site", "pair", wire::SharedHmacKey::default());
+    if let Some(advert) = signed.parse_advert(frame) {
+        let mut again = Vec::new();
+        assert!(
+            signed
+                .write_advert(&mut again, MacAddr::ZERO, &advert)
+                .is_some()
+        );
+        assert!(signed.parse_advert(&again).is_none_or(|it| it == advert));
+    }
+    let probed = signed.parse_probe(frame).map(|it| (it.0, it.1));
+    assert_eq!(probed, probe::parse(frame));
+    if let Some((address, text)) = probed {
         let mut again = Vec::new();
         probe::write(&mut again, MacAddr::ZERO, address, text);
         assert_eq!(probe::parse(&again), Some((address, text)));

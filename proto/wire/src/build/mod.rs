@@ -42,6 +42,7 @@ pub use router_advertisement::{
 pub(crate) use tcp::tcp_handshake_ack_with_data;
 pub use tcp::{tcp_reset, tcp_syn};
 pub use udp::{udp_v4, udp_v6};
+pub(crate) use vrrp::vrrp_message_without_vrid;
 pub use vrrp::{
     TooManyAddresses, unicast_vrrp_advertisement, vrrp_advertisement_v4, vrrp_advertisement_v6,
 };

@@ -53,6 +53,26 @@ pub fn vrrp_advertisement_v6(
     write_frame(out, &headers, header, octets, ChecksumForm::PseudoHeader)
 }
 
+/// Writes a well-formed advertisement for the reserved VRID 0, which every router discards, with `content` in place of
+/// the addresses. The length of `content` must be a multiple of 16.
+pub(crate) fn vrrp_message_without_vrid(
+    out: &mut Vec<u8>,
+    from: (MacAddr, IpAddr),
+    content: &[u8],
+) -> Option<()> {
+    let (to, address_len) = match from.1 {
+        IpAddr::V4(_) => ((MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4)), 4),
+        IpAddr::V6(_) => ((MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6)), 16),
+    };
+    let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::VRRP, TTL);
+    headers.write(u16::try_from(HEADER_LEN + content.len()).ok()?, out)?;
+    let count = u8::try_from(content.len() / address_len).ok()?;
+    // Priority 1 and an interval of one second.
+    out.extend([vrrp::VERSION_3_ADVERTISEMENT, 0, 1, count, 0, 100, 0, 0]);
+    out.extend_from_slice(content);
+    write_checksum(&headers, ChecksumForm::PseudoHeader, out)
+}
+
 /// Rewrites a multicast `advertisement` for one unicast peer, as keepalived's `unicast_peer` expects: only the
 /// destination and the checksum change. `None` if the frame is not an advertisement or is of another family.
 pub fn unicast_vrrp_advertisement(

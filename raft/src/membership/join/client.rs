@@ -44,6 +44,8 @@ pub struct JoinResult {
     pub ca_key_pem: Option<String>,
     /// The content of the HA heartbeat key file; `None` for a witness.
     pub heartbeat_key: Option<String>,
+    /// The text of the committed configuration; `None` for a witness.
+    pub configuration: Option<String>,
 }
 
 /// The reason why a machine failed to join the cluster.
@@ -176,6 +178,7 @@ fn validate_reply(
         ca_certificate_pem,
         ca_key_pem: given(reply.authority_key),
         heartbeat_key: given(reply.heartbeat_key),
+        configuration: given(reply.configuration),
     })
 }
 

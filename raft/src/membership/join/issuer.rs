@@ -384,7 +384,10 @@ impl CertificateIssuer {
             MemberKind::Node => signer.authority.key_pem(),
             MemberKind::Witness => String::new(),
         };
+        let state = self.control.state();
+        let configuration = state.config().filter(|_| kind == MemberKind::Node);
         JoinReply {
+            configuration: configuration.map(|it| it.text.clone()).unwrap_or_default(),
             id: u32::from(id.0),
             kind: kind.as_str().to_owned(),
             router: signer.router_name.to_string(),

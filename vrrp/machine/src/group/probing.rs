@@ -21,7 +21,7 @@ const DUAL_ACTIVE_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a conflict probe keeps a Backup from taking over. This tolerates two lost probes.
 pub const TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE: Duration = Duration::from_millis(3_500);
 /// The most by which received conflict probes may raise the takeover count of the highest known epoch within one
-/// [`UNANSWERED_PROBE_INTERVAL`]. Probes are unauthenticated, so forged ones must not be able to exhaust the epochs.
+/// [`UNANSWERED_PROBE_INTERVAL`]. Probes are unsigned before cluster version 18, and forged ones must not be able to exhaust the epochs.
 const MAX_EPOCH_RISE_PER_PROBE_INTERVAL: u64 = 1_000;
 
 /// The schedule of conflict probes, and whether probes are the only messages that arrive from the peer.
@@ -109,8 +109,7 @@ impl Group {
         }));
     }
 
-    /// Handles a received conflict probe. Probes are unauthenticated, so they count only while two-way heartbeats are
-    /// unavailable.
+    /// Handles a received conflict probe. It counts only while two-way heartbeats are unavailable.
     pub(super) fn on_conflict_probe(
         &mut self,
         id: MemberId,

@@ -10,8 +10,8 @@ use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
 use super::{
-    OTHER_ROUTER_HOST_NUMBER, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host,
-    lan_ipv4_and_ipv6_addresses,
+    OTHER_ROUTER_HOST_NUMBER, OTHER_ROUTER_LINK_LOCAL, ThirdPartyRouter, VIRTUAL_LINK_LOCAL,
+    create_router_host, lan_ipv4_and_ipv6_addresses,
 };
 
 /// A keepalived process on its own host.
@@ -36,6 +36,8 @@ impl Keepalived {
     pub(super) fn start_in_mode(mode: VrrpMode, pair: &Pair, priority: u8) -> Result<Self> {
         let name = format!("other{priority}");
         let host = create_router_host(pair, &name)?;
+        let address = format!("ip address add {OTHER_ROUTER_LINK_LOCAL}/64 dev lan0 nodad");
+        crate::gateway::run_on_host(&host, &address)?;
         let home = pair.directory().join(&name);
         std::fs::create_dir_all(&home)?;
         let file = home.join("keepalived.conf");
@@ -113,7 +115,10 @@ fn keepalived_config(mode: VrrpMode, priority: u8) -> String {
     };
     let (number, instances) = match mode {
         VrrpMode::VersionTwo => (2, instance("lan4", "1", &v4, "")),
-        VrrpMode::Multicast => (3, both("", "")),
+        VrrpMode::Multicast => (
+            3,
+            both("", &format!("mcast_src_ip {OTHER_ROUTER_LINK_LOCAL}")),
+        ),
         VrrpMode::Unicast => {
             let [[a4, a6], [b4, b6], [own4, own6]] =
                 [2, 3, OTHER_ROUTER_HOST_NUMBER].map(lan_ipv4_and_ipv6_addresses);

@@ -10,7 +10,7 @@ use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
-use super::{ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host};
+use super::{OTHER_ROUTER_LINK_LOCAL, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host};
 
 /// FRR's vrrpd on its own host.
 pub(crate) struct Vrrpd {
@@ -31,7 +31,8 @@ impl ThirdPartyRouter for Vrrpd {
                 format!(
                     "link add {device} link lan0 address 00:00:5e:00:0{family}:0a type macvlan mode bridge"
                 ),
-                format!("link set {device} addrgenmode random"),
+                format!("link set {device} addrgenmode none"),
+                format!("address add {OTHER_ROUTER_LINK_LOCAL}/64 dev {device} nodad"),
                 format!("address add {address} dev {device}"),
                 format!("link set {device} up"),
             ] {

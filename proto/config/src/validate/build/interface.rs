@@ -10,9 +10,9 @@ use crate::schema::dhcp::DNS_FORWARDER;
 use crate::schema::interface::{
     ACCEPT_MODE, ADDRESS, ADVERTISEMENT_INTERVAL, CUSTOM_VIRTUAL_MAC, GATEWAY, GLOBAL_INTERFACE_ID,
     INTERFACE_TENANT, IP_ADDRESS, LINUX_DEVICE_NAME, MAX_GARP_INTERVAL, NEIGHBORHOOD,
-    NETWORK_INTERFACE, PER_NODE_IP_ADDRESS, PREEMPT, PREFIX_LENGTH, SOURCE_NAT, UNICAST_PEER,
-    USE_PHYSICAL_MAC, USE_UPTIME_TIEBREAKER, VLAN, VRID, VRRP_PRIORITY, VRRP_UNICAST_PEER_ADDRESS,
-    VRRP_VLAN,
+    NETWORK_INTERFACE, OTHER_ROUTER, OTHER_ROUTER_ADDRESS, PER_NODE_IP_ADDRESS, PREEMPT,
+    PREFIX_LENGTH, SOURCE_NAT, UNICAST_PEER, USE_PHYSICAL_MAC, USE_UPTIME_TIEBREAKER, VLAN, VRID,
+    VRRP_PRIORITY, VRRP_UNICAST_PEER_ADDRESS, VRRP_VLAN,
 };
 use crate::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
 use crate::validate::{uplink, view};
@@ -20,6 +20,7 @@ use crate::validate::{uplink, view};
 pub(super) fn build_device(device: &view::Device<'_>) -> Result<DeviceInterface, Problem> {
     let block = device.block;
     let peers = device.vrrp.iter().flat_map(|it| it.blocks(&UNICAST_PEER));
+    let others = device.vrrp.iter().flat_map(|it| it.blocks(&OTHER_ROUTER));
     let mut linux_device_name = block.get(&LINUX_DEVICE_NAME)?;
     let host = device.interfaces.first().filter(|it| it.is_host_veth);
     let host_veth_name = host.and_then(|it| it.giid).map(|giid| {
@@ -34,6 +35,7 @@ pub(super) fn build_device(device: &view::Device<'_>) -> Result<DeviceInterface,
         custom_virtual_mac: block.find(&CUSTOM_VIRTUAL_MAC)?,
         vrrp: device.vrrp.map(build_vrrp).transpose()?,
         unicast_peers: try_map_to_vec(peers, |peer| peer.get(&VRRP_UNICAST_PEER_ADDRESS))?,
+        other_routers: try_map_to_vec(others, |other| other.get(&OTHER_ROUTER_ADDRESS))?,
         network_interfaces: block.map_blocks(&NETWORK_INTERFACE, network_interface)?,
     })
 }
