@@ -164,8 +164,7 @@ def block_a_host(page):
     visit(page, "Clients")
     expect(row(page, "Clients", RESERVED_IP).get_by_title(SECOND_IP)).to_be_visible()
     press(row(page, "Clients", RESERVED_IP), "Block…")
-    expect(page.get_by_label("Addresses")).to_have_value(f"{RESERVED_IP}, {SECOND_IP}")
-    submit(page, "block", {}, lost=RESERVED_IP)
+    submit(page, "block", {"Host name": "printer"}, lost="host printer")
     lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP) and not source_seen(GUEST, LISTED_IP))
     run(GUEST, f"ip address delete {SECOND_IP}/24 dev lan0")
     lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
@@ -180,7 +179,7 @@ def trace_and_unblock(page):
     shoot(page, "form-trace")
     close(page, "Close")
     press(host, "Unblock…")
-    submit(page, "unblock", {}, gained=RESERVED_IP)
+    submit(page, "unblock", {}, gained="host printer")
     lab.until("the Internet", lambda: source_seen(GUEST, SERVER_IP))
 
 

@@ -77,13 +77,16 @@ impl AddressSets {
         let directory = data_directory.join(files::ADDRESS_SETS_DIRECTORY);
         let mut state = AddressSetState::default();
         state.configure(valid);
-        state.copies = files::read_address_files(&directory, state.source_settings.keys());
+        let stored = files::stored_lists(&directory);
+        state.copies =
+            files::read_address_files(&directory, state.source_settings.keys().chain(&stored));
+        state.configure(valid);
         let merged =
             MergedSets::default().with_changed_sets_merged(&state.sources_by_set, &state.copies);
         Self {
             directory,
+            fetched: watch::Sender::new(state.fetched_addresses()),
             state: watch::Sender::new(state),
-            fetched: watch::Sender::new(merged.ranges_by_set()),
             merged: watch::Sender::new(merged),
             peer_index_digest: watch::Sender::default(),
             lookups: watch::Sender::default(),
@@ -279,15 +282,17 @@ impl AddressSetActor {
         self.state.resolvers = resolvers.unwrap_or(&fallback).clone();
     }
 
-    /// Merges the sources of each address-set, and publishes the result if any address has changed.
+    /// Publishes the copies if any address has changed, and merges those of each address-set for its status.
     async fn merge_and_publish(&mut self) {
         let (state, old) = (self.published.state.get(), self.published.merged.get());
+        let (fetched, before) = (state.fetched_addresses(), self.published.fetched.get());
+        let mut pairs = fetched.values().zip(before.values());
+        if !fetched.keys().eq(before.keys()) || !pairs.all(|(new, old)| Arc::ptr_eq(new, old)) {
+            self.published.fetched.send(fetched);
+            self.earliest_merge_at = self.ctx.clock.now() + MIN_SET_UPDATE_INTERVAL;
+        }
         let merge = move || old.with_changed_sets_merged(&state.sources_by_set, &state.copies);
         if let Ok(new) = tokio::task::spawn_blocking(merge).await {
-            if !new.has_same_addresses(&self.published.merged.get()) {
-                self.published.fetched.send(new.ranges_by_set());
-                self.earliest_merge_at = self.ctx.clock.now() + MIN_SET_UPDATE_INTERVAL;
-            }
             self.published.merged.send(new);
         }
     }

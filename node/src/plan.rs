@@ -16,6 +16,8 @@
 pub(crate) mod clients;
 pub(crate) mod cluster;
 mod delegation;
+mod dynamic_addresses;
+pub(crate) mod fetched;
 pub(crate) mod firewall;
 pub(crate) mod forwarding;
 pub(crate) mod host_services;
@@ -32,9 +34,11 @@ pub(crate) mod router_advertisements;
 pub(crate) mod routes;
 pub(crate) mod service_routes;
 mod shaping;
+mod shared_networks;
 pub(crate) mod site_networks;
 pub(crate) mod tunnel_hosts;
 mod tunnel_routes;
+pub(crate) mod tunnel_users;
 mod tunnels;
 pub(crate) mod virtual_routers;
 

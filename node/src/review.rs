@@ -4,6 +4,7 @@
 //! The review depends only on the configurations, so it gives the same result offline and on either node.
 
 mod egress;
+mod hosts;
 mod leases;
 pub(crate) mod matrix;
 mod messages;

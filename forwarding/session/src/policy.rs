@@ -8,6 +8,7 @@
 //! ```
 
 mod access;
+mod dynamic;
 mod firewall;
 mod flow_match;
 mod input;
@@ -30,6 +31,7 @@ use ipnet::IpNet;
 use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
 pub use access::ServiceAccessList;
+pub use dynamic::{DynamicAddresses, FlowFacts, HostMacs, WhileListIsMissing};
 pub use firewall::{Action, Firewall, FirewallRule};
 pub use flow_match::{FieldCondition, Flow, FlowMatch, interface_key};
 pub use input::{
@@ -144,6 +146,7 @@ pub struct Policy {
     destination_nat_rules: NatRuleList<DestinationNatAction>,
     firewall: Firewall,
     stale_addresses: RangeSet,
+    names_hosts: bool,
 }
 
 impl Policy {
@@ -160,7 +163,22 @@ impl Policy {
             destination_nat_rules: NatRuleList::default(),
             firewall: Firewall::default(),
             stale_addresses: RangeSet::default(),
+            names_hosts: false,
         }
+    }
+
+    /// Sets whether a firewall or NAT rule names a host, so that flows need their MAC addresses.
+    #[must_use]
+    pub fn with_named_hosts(self, names_hosts: bool) -> Self {
+        Self {
+            names_hosts,
+            ..self
+        }
+    }
+
+    /// Whether a firewall or NAT rule names a host.
+    pub const fn names_hosts(&self) -> bool {
+        self.names_hosts
     }
 
     /// Adds the NAT rules of the interfaces.

@@ -240,7 +240,7 @@ impl AnalysisInput {
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
         prefixes.extend(policy.service_prefixes());
         let peer_routes = policy.services().filter_map(|it| it.peer_routes.as_ref());
-        prefixes.extend(peer_routes.flat_map(session::policy::PeerRoutes::prefixes));
+        prefixes.extend(peer_routes.flat_map(|it| it.prefixes().chain(it.shared_networks.clone())));
         prefixes.extend(self.prefixes_of_egress_rule());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.

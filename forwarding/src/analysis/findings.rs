@@ -270,7 +270,9 @@ impl PolicyAnalyzer {
             self.diagrams.rule_positions_in_leaves(nodes)
         });
         let mut findings = BTreeSet::new();
-        for (position, rule) in rules.iter().enumerate() {
+        let is_configured =
+            |it: &(usize, &FirewallRule)| (1..=LAST_RULE_NUMBER).contains(&it.1.number);
+        for (position, rule) in rules.iter().enumerate().filter(is_configured) {
             if findings.len() == MAX_UNUSED_RULES_DIAGNOSED
                 || rule.number == LAST_RULE_NUMBER && rule.action != Action::Allow
             {

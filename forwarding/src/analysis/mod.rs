@@ -90,6 +90,7 @@ impl AnalysisInput {
 
     const fn decider(&self) -> ForwardingDecider<'_> {
         ForwardingDecider {
+            links: crate::pipeline::Links::UNKNOWN,
             peers: crate::pipeline::PeerContext::UNKNOWN,
             topology: &self.topology,
             routing: &self.routing,

@@ -22,9 +22,11 @@ pub enum SessionDisruption {
 pub fn predict_session_disruption(
     topology: &Topology,
     routing: &Routing,
+    neighbors: &crate::neighbors::table::NeighborMap,
     session: &SessionRecord,
 ) -> Option<SessionDisruption> {
     let decider = ForwardingDecider {
+        links: neighbors.into(),
         topology,
         routing,
         peers: PeerContext::UNKNOWN,

@@ -17,6 +17,7 @@ impl Handle {
         let (live, routing) = (self.0.running_plan.load(), self.0.shared.routing.load());
         let tunnel = live.topology.tunnels().find(|it| it.plan.inner == giid)?;
         let decider = ForwardingDecider {
+            links: crate::pipeline::Links::UNKNOWN,
             topology: &live.topology,
             routing: &routing,
             peers: PeerContext::UNKNOWN,

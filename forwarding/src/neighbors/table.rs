@@ -92,6 +92,11 @@ impl NeighborMap {
         resolved.or_else(|| self.remote_ends.get(&key.interface))
     }
 
+    /// The MAC address of `hop`, if it is resolved.
+    pub fn mac_of(&self, hop: Hop) -> Option<MacAddr> {
+        self.get(&hop.into()).map(Neighbor::mac)
+    }
+
     /// Iterates over all neighbours.
     pub fn iter(&self) -> impl Iterator<Item = (NeighborKey, &Neighbor)> {
         self.resolved

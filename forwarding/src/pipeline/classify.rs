@@ -48,7 +48,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.is_router_address(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
-        let decision = env.decider().decide(interface, key);
+        let (decider, from) = (env.decider().sent_by(packet), ingress_of(interface));
+        if decider.policy().names_hosts()
+            && self.await_destination_host(
+                (packet, &from, key),
+                &decider.select_delivery(&from, key, None),
+            )?
+        {
+            return Ok(None);
+        }
+        let decision = decider.decide(interface, key);
         if let Ok(SessionDecision { path: Ok(path), .. }) = &decision {
             if self.try_pass_to_shard_after_dnat(packet, key, path.destination)? {
                 return Ok(None);

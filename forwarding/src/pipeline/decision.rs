@@ -23,6 +23,7 @@ use crate::state::env::BatchEnv;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ForwardingDecider<'a> {
+    pub(crate) links: super::Links<'a>,
     pub(crate) topology: &'a Topology,
     pub(crate) routing: &'a Routing,
     pub(crate) peers: PeerContext<'a>,
@@ -99,6 +100,7 @@ impl CurrentPath {
 impl BatchEnv {
     pub(crate) fn decider(&self) -> ForwardingDecider<'_> {
         ForwardingDecider {
+            links: (&*self.neighbors).into(),
             topology: &self.topology,
             routing: &self.routing,
             peers: PeerContext::new(&self.svr_peers),
@@ -234,6 +236,7 @@ impl<'a> ForwardingDecider<'a> {
             egress: None,
             tenant: self.policy().tenant(&ingress_of(interface), key.src.ip),
             key: *key,
+            facts: self.flow_facts(interface.plan.giid, key, None),
         }
     }
 
@@ -290,6 +293,9 @@ impl<'a> ForwardingDecider<'a> {
             delivery.no_service_reason = Some(DropReason::InnerDestination);
         } else {
             self.apply_fib(&mut delivery, classified.dst);
+        }
+        if self.leads_to_unshared_network(&delivery) {
+            delivery.no_service_reason = Some(DropReason::InnerDestination);
         }
         if delivery.no_service_reason.is_some() {
             delivery.egress = self.best_fib_egress(&classified);
@@ -362,6 +368,10 @@ impl<'a> ForwardingDecider<'a> {
         let routed = delivery.egress.map(|it| (it.hop, it.destination));
         let path = routed.or(current.map(|it| (it.hop, it.destination)));
         let flow = Flow {
+            facts: session::policy::FlowFacts {
+                is_new_transit: current.is_none(),
+                ..self.flow_facts(ingress, key, path.map(|it| it.0))
+            },
             ingress,
             egress: path.map(|(hop, _)| hop.interface),
             tenant: delivery.classification.tenant,

@@ -34,6 +34,7 @@ impl<'a> ForwardingDecider<'a> {
             egress: None,
             tenant: self.policy().tenant(from, key.src.ip),
             key: *key,
+            facts: self.flow_facts(from.interface, key, None),
         })?;
         let to = Endpoint::new(rule.action.address, rule.action.port.unwrap_or(dst.port));
         (to != dst).then_some(DestinationNatMatch {

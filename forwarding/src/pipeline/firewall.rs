@@ -68,7 +68,11 @@ impl BatchEnv {
         packet: &Packet<'_>,
         default: Result<(), DropReason>,
     ) -> Result<(), DropReason> {
-        let (decider, key, from) = (self.decider(), flow_of(&packet.ip), ingress_of(interface));
+        let (decider, key, from) = (
+            self.decider().sent_by(packet),
+            flow_of(&packet.ip),
+            ingress_of(interface),
+        );
         if packet.ip.is_later_fragment() {
             // A later fragment has no ports. Linux discards it unless the first fragment was admitted.
             let flow = decider.flow_to_router(interface, &key);

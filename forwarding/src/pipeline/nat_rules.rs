@@ -90,6 +90,7 @@ impl<'a> ForwardingDecider<'a> {
     ) -> Option<&'a NatRule<SourceNatAction>> {
         let egress = delivery.egress?;
         self.policy().source_nat_rules().first_match(&Flow {
+            facts: self.flow_facts(ingress, key, Some(egress.hop)),
             ingress,
             egress: Some(egress.hop.interface),
             tenant: delivery.classification.tenant,

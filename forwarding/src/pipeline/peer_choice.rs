@@ -124,6 +124,14 @@ impl<'a> ForwardingDecider<'a> {
         with_service(selection, chosen)
     }
 
+    /// Whether the service of `delivery` has peers, and would deliver to a local network that it does not share with them.
+    pub(super) fn leads_to_unshared_network(self, delivery: &super::ServiceAndEgress<'_>) -> bool {
+        let peers = delivery.service().and_then(|it| it.peer_routes.as_ref());
+        peers.zip(delivery.egress).is_some_and(|(peers, egress)| {
+            !peers.shares(egress.destination.ip) && !self.is_uplink(egress.hop.interface)
+        })
+    }
+
     /// Every result that [`ForwardingDecider::choose_between_peer_and_local`] can have, depending on failures.
     pub(crate) fn possible_routings(
         self,

@@ -25,11 +25,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
             None if is_routers_own => self.env.revalidate_router_session(session),
+            None if self.env.has_unidentified_sender(session) => RevalidationResult::Ended,
             None => self.env.decider().revalidate(&session.into()),
         };
         let modification = match result {
             RevalidationResult::Unchanged => {
-                self.state.refresh_marking(&self.env.topology, slot);
+                self.state.refresh_marking(self.env, slot);
                 return result;
             }
             RevalidationResult::WaypointsChanged => Modification::PathMove,
@@ -55,7 +56,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Modification::Policy
             }
         };
-        self.state.refresh_marking(&self.env.topology, slot);
+        self.state.refresh_marking(self.env, slot);
         self.env.counters.count_modification(modification);
         result
     }

@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let sender = session.key(hit.direction).src.ip;
         let receiver = session.translated_key(hit.direction).dst.ip;
         let marking = session.marking();
-        let marking = marking.unwrap_or_else(|| self.state.refresh_marking(topology, hit.slot));
+        let marking = marking.unwrap_or_else(|| self.state.refresh_marking(self.env, hit.slot));
         let ingress = topology.interface(packet.ingress);
         // A hairpinned packet has the uplink as its ingress, but has not crossed the line.
         let download = ingress

@@ -3,29 +3,29 @@
 //! Both nodes have the rules and the session, so the result needs no replication.
 
 use session::PolicyIngress;
-use session::policy::Flow;
+use session::policy::{Flow, FlowFacts};
 use session::table::{Session, Slot};
 use types::shaping::Marking;
 use types::{Direction, FlowKey};
 
-use crate::model::plan::Topology;
+use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::router_sessions::{is_opened_by_router, tunnel_of_session};
 
 impl ShardState {
     /// Evaluates the marking of the session in `slot` under the current rules, and stores it in the session.
-    pub(crate) fn refresh_marking(&mut self, topology: &Topology, slot: Slot) -> Marking {
+    pub(crate) fn refresh_marking(&mut self, env: &BatchEnv, slot: Slot) -> Marking {
         let session = self.table.get(slot);
         let marking = session
-            .and_then(|it| marking_of_matching_rule(topology, it))
+            .and_then(|it| marking_of_matching_rule(env, it))
             .unwrap_or_default();
         self.table.set_marking(slot, marking);
         marking
     }
 }
 
-fn marking_of_matching_rule(topology: &Topology, session: &Session) -> Option<Marking> {
-    let policy = &topology.plan.policy;
+fn marking_of_matching_rule(env: &BatchEnv, session: &Session) -> Option<Marking> {
+    let (topology, policy) = (&*env.topology, &env.topology.plan.policy);
     if !policy.firewall().has_markings()
         || is_opened_by_router(session)
         || tunnel_of_session(topology, session).is_some()
@@ -37,6 +37,11 @@ fn marking_of_matching_rule(topology: &Topology, session: &Session) -> Option<Ma
         session.original_key(),
     );
     let egress = Some(session.hop(Direction::Forward).interface);
+    let facts = FlowFacts {
+        source_mac: env.neighbors.mac_of(session.hop(Direction::Reverse)),
+        destination_mac: env.neighbors.mac_of(session.hop(Direction::Forward)),
+        is_new_transit: false,
+    };
     let flow = if session.svr_state().is_some() {
         let ends_here = !session.goes_to_peer(Direction::Forward) && !session.is_relayed();
         Flow {
@@ -44,6 +49,7 @@ fn marking_of_matching_rule(topology: &Topology, session: &Session) -> Option<Ma
             egress: egress.filter(|_| ends_here),
             tenant: session.tenant(),
             key,
+            facts,
         }
     } else {
         let from = PolicyIngress {
@@ -56,6 +62,7 @@ fn marking_of_matching_rule(topology: &Topology, session: &Session) -> Option<Ma
             egress,
             tenant: policy.tenant(&from, key.src.ip),
             key: FlowKey { dst, ..key },
+            facts,
         }
     };
     Some(policy.firewall().first_match(&flow)?.marking)

@@ -21,7 +21,7 @@ impl ShardState {
         let Some(generation) = env.fast_path_generation else {
             return;
         };
-        let marking = self.refresh_marking(&env.topology, slot);
+        let marking = self.refresh_marking(env, slot);
         for direction in [Direction::Forward, Direction::Reverse] {
             let Some(session) = self.table.get(slot) else {
                 return;

@@ -29,6 +29,8 @@ pub struct PeerTrust {
 pub struct TrustedPeer {
     /// One entry for each public key of the peer. Empty if it uses a shared key, or this router has no private key.
     pub keys: Arc<[StaticKeys]>,
+    /// The Unix time in seconds after which the peer gets no first handshake.
+    pub invitation_expires_unix_s: Option<u64>,
     /// The tenants that its sessions may have; empty for any, including none.
     pub tenants: Vec<Name>,
     /// The prefixes behind it; empty for any address.

@@ -130,7 +130,7 @@ impl RandomGenerator {
             source: self.random_match_condition(3, prefix),
             destination: self.random_match_condition(2, prefix),
             transport: self.random_match_condition(2, |it| it.transport().to_range_set()),
-            source_port: FieldCondition::default(),
+            ..FlowMatch::default()
         };
         if self.one_in(6) {
             conditions.transport =

@@ -24,6 +24,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_block_list_survives_bad_downloads_takeover_and_restart),
+    case!(a_missing_list_blocks_new_flows_and_a_renamed_one_stays_in_force),
     case!(half_a_million_prefixes_reach_both_nodes_over_ipv6).mark_as_slow(),
 ];
 
@@ -31,6 +32,13 @@ const FIRST_BLOCK_LIST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
 const SECOND_BLOCK_LIST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
 const BLOCKED_NAME_OLD_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
 const BLOCKED_NAME_NEW_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
+const TEST_ADDRESSES: [Ipv4Addr; 5] = [
+    SERVER,
+    FIRST_BLOCK_LIST_ADDRESS,
+    SECOND_BLOCK_LIST_ADDRESS,
+    BLOCKED_NAME_OLD_ADDRESS,
+    BLOCKED_NAME_NEW_ADDRESS,
+];
 const FETCH_FAILED_ALARM: &str = "address-set-fetch-failed";
 const HTTP_503_RESPONSE: &str = "503 Service Unavailable\r\n\r\n";
 const REJECT_RULE: [&str; 2] = [
@@ -107,6 +115,56 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     start_with_ca_file(&mut pair, Member::Node(active), &ca_file)?;
     wait_for_address_set_size(&pair, 3)?;
     expect_blocked(&pair, &rest)
+}
+
+fn a_missing_list_blocks_new_flows_and_a_renamed_one_stays_in_force(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = pair_configured_by_tandem_setup(sandbox)?;
+    let servers = MockServers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let active = pair.wait_until_ready()?;
+    let (mut client, mut server, _) =
+        sockets::connect_client_to_server(&pair.network, SERVER.into())?;
+    servers.set_block_list_http_response(HTTP_503_RESPONSE);
+    let url = format!("address-set bad url http://{SERVER}/list?key=1");
+    pair.commit_settings(active, &[&url, REJECT_RULE[0], REJECT_RULE[1]])?;
+    expect_blocked(&pair, &TEST_ADDRESSES)?;
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
+
+    servers.set_block_list_body(&format!("{FIRST_BLOCK_LIST_ADDRESS}\n"));
+    wait_for_address_set_size(&pair, 1)?;
+    let only_the_list = || expect_blocked(&pair, &[FIRST_BLOCK_LIST_ADDRESS]);
+    wait::until("the list", || only_the_list().map(Some))?;
+
+    servers.set_block_list_http_response(HTTP_503_RESPONSE);
+    let rename = [
+        "shell",
+        "clone address-set bad blocked",
+        "delete firewall rule 10 destination bad",
+        "set firewall rule 10 destination blocked",
+        "delete address-set bad",
+        "commit",
+    ];
+    pair.run_cli(active, &rename)?
+        .expect_success("is committed")?;
+    only_the_list()?;
+    // The alarm of the former name may not have cleared yet.
+    wait_for_download_failed_alarm(&pair, active, "address-set blocked: cannot download")?;
+    only_the_list()?;
+    for words in [
+        &["show", "config"][..],
+        &["show", "firewall"],
+        &["show", "alarms"],
+        &["configure", "compare", "1"],
+    ] {
+        let output = pair.run_cli(active, words)?;
+        output.expect_success("blocked")?;
+        ensure!(!output.text.contains("key=1"), "{}", output.text);
+    }
+    Ok(())
 }
 
 fn check_blocking_ends_open_session(pair: &Pair, servers: &MockServers) -> Result<()> {
@@ -193,13 +251,7 @@ fn start_with_ca_file(pair: &mut Pair, member: Member, ca_file: &Path) -> Result
 
 /// Checks that the firewall rejects the client's connections to the `expected` addresses, and to no other test address.
 fn expect_blocked(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
-    for address in [
-        SERVER,
-        FIRST_BLOCK_LIST_ADDRESS,
-        SECOND_BLOCK_LIST_ADDRESS,
-        BLOCKED_NAME_OLD_ADDRESS,
-        BLOCKED_NAME_NEW_ADDRESS,
-    ] {
+    for address in TEST_ADDRESSES {
         let listener = sockets::listen_tcp(&pair.network.server, address.into())?;
         let target = listener.local_addr()?;
         let connect = || TcpStream::connect_timeout(&target, wait::WAIT_TIMEOUT);

@@ -24,6 +24,7 @@ mod garbage;
 mod golden;
 mod groups;
 mod health;
+mod hosts;
 mod icmp_errors;
 mod idle;
 mod interface;
@@ -83,6 +84,7 @@ const SUITES: &[Suite] = &[
     ("golden", golden::CASES),
     ("groups", groups::CASES),
     ("health", health::CASES),
+    ("hosts", hosts::CASES),
     ("icmp_errors", icmp_errors::CASES),
     ("idle", idle::CASES),
     ("interface", interface::CASES),

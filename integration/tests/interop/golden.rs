@@ -7,6 +7,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use config::secrets::mask_secrets;
 use integration::consensus::CliOutput;
 use integration::release::{Release, SECOND_RELEASE, THIRD_RELEASE};
 use integration::reply::{string_field, u64_field};
@@ -173,7 +174,17 @@ fn unpack_site_archive(
     };
     let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     pair.extract_archive(archive)?;
-    let expected = serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
+    let mut expected: StateReportedByRelease =
+        serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
+    // The releases show the path of a URL. The stored file, which is another record, must still have it.
+    expected.configuration = mask_secrets(&expected.configuration);
+    for shown in expected
+        .records
+        .iter_mut()
+        .filter_map(|it| it.get_mut("shown"))
+    {
+        *shown = json!(expected.configuration);
+    }
     Ok((pair, expected))
 }
 

@@ -20,7 +20,10 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
 use crate::site::env_u64_or;
-use join::set_up_routers_join_a_hub_and_one_leaves_under_traffic;
+use join::{
+    invitation_shares_no_later_network_and_its_use_is_recorded,
+    set_up_routers_join_a_hub_and_one_leaves_under_traffic,
+};
 use layout::{HubForm, RecoveryMode, SitesSpec};
 pub(crate) use router::Router;
 use run::SitesRun;
@@ -47,6 +50,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(hub_pair_and_branches_survive_a_short_fixed_fault_schedule),
     case!(two_hub_routers_and_branches_survive_a_short_fixed_fault_schedule),
     case!(set_up_routers_join_a_hub_and_one_leaves_under_traffic),
+    case!(invitation_shares_no_later_network_and_its_use_is_recorded),
     case!(restarting_hub_resets_no_unencrypted_connection),
     case!(hub_reaches_a_branch_on_a_dhcp_uplink_behind_a_nat),
     case!(a_second_uplink_follows_its_carrier_nat_to_a_new_address),

@@ -16,7 +16,7 @@ use types::Instant;
 
 use super::download::download_list;
 use super::lookups::{PendingLookups, serve_lookups};
-use super::resolver::Resolver;
+use super::resolver::{NoAddress, Resolver};
 use super::state::{AddressSetState, FetchedAddressList, SourceKey, SourceSettings};
 use super::{AddressSetContext, AddressSetMessage};
 use crate::local_services::DataPlaneConnector;
@@ -185,8 +185,14 @@ impl Fetcher {
         expiries: &mut AddressExpiries,
     ) -> Result<Duration> {
         let _turn = self.lookup_permits.acquire().await?;
-        let (addresses, ttl) = self.resolver.resolve(name).await?;
+        let answer = self.resolver.resolve(name).await;
         let old = self.state.get().copies.get(key).cloned();
+        // Without a copy the name counts as missing, and its rules fail closed.
+        if old.is_none() && answer.as_ref().is_err_and(anyhow::Error::is::<NoAddress>) {
+            let empty = FetchedAddressList::new(self.new_fetch_info(""), RangeSet::default());
+            self.submit_fetched_addresses(key, empty).await?;
+        }
+        let (addresses, ttl) = answer?;
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {

@@ -33,13 +33,21 @@ fn address_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
     }
 }
 
+/// The key of each stored list. The set that uses it may have been renamed while the node was down.
+pub(super) fn stored_lists(directory: &Path) -> Vec<SourceKey> {
+    let files = fs::read_dir(directory.join(DOWNLOADED_LISTS_DIRECTORY));
+    let names = files.into_iter().flatten().flatten();
+    let names = names.filter_map(|it| it.file_name().into_string().ok());
+    names.map(SourceKey::List).collect()
+}
+
 /// Reads the stored addresses of each list and host name in `keys`, skipping missing or damaged files.
 pub(super) fn read_address_files<'a>(
     directory: &Path,
     keys: impl Iterator<Item = &'a SourceKey>,
 ) -> FetchedListsBySource {
     let mut copies = FetchedListsBySource::new();
-    for key in keys {
+    for key in keys.collect::<BTreeSet<_>>() {
         let path = address_file_path(directory, key);
         match read_address_file(&path) {
             Ok(copy) => drop(copies.insert(key.clone(), copy)),
@@ -135,14 +143,6 @@ fn sync_address_files(
 ) -> io::Result<()> {
     stored.retain(|key, _| copies.contains_key(key));
     let path_of = |key: &SourceKey| address_file_path(directory, key);
-    let used: BTreeSet<_> = copies.keys().map(path_of).collect();
-    let folders = [DOWNLOADED_LISTS_DIRECTORY, RESOLVED_HOST_NAMES_DIRECTORY]
-        .map(|it| fs::read_dir(directory.join(it)));
-    for file in folders.into_iter().flatten().flatten().flatten() {
-        if !used.contains(&file.path()) {
-            let _never_read_again = fs::remove_file(file.path());
-        }
-    }
     let (temporary, mut result) = (directory.join(TEMPORARY_FILE_NAME), Ok(()));
     for (key, copy) in copies {
         let (path, version) = (path_of(key), (copy.fetch_info.version, copy.checksum));
@@ -157,6 +157,15 @@ fn sync_address_files(
             result = Err(error);
         } else {
             stored.insert(key.clone(), version);
+        }
+    }
+    // The file of a renamed set must outlast the write of its successor.
+    let used: BTreeSet<_> = copies.keys().map(path_of).collect();
+    let folders = [DOWNLOADED_LISTS_DIRECTORY, RESOLVED_HOST_NAMES_DIRECTORY]
+        .map(|it| fs::read_dir(directory.join(it)));
+    for file in folders.into_iter().flatten().flatten().flatten() {
+        if !used.contains(&file.path()) {
+            let _never_read_again = fs::remove_file(file.path());
         }
     }
     result

@@ -8,7 +8,6 @@ use session::policy::RangeSet;
 use types::Name;
 
 use super::state::{FetchedAddressList, FetchedListsBySource, SourcesBySet};
-use crate::plan::firewall::FetchedAddresses;
 
 #[derive(Clone)]
 pub(super) struct MergedSet {
@@ -39,18 +38,6 @@ impl MergedSets {
             Some((name.clone(), set))
         });
         Self(merged.collect())
-    }
-
-    pub(super) fn has_same_addresses(&self, other: &Self) -> bool {
-        let [own, other] =
-            [self, other].map(|it| it.0.iter().map(|(name, it)| (name, it.checksum)));
-        own.eq(other)
-    }
-
-    pub(super) fn ranges_by_set(&self) -> FetchedAddresses {
-        let sets = self.0.iter();
-        sets.map(|(name, it)| (name.clone(), Arc::clone(&it.ranges)))
-            .collect()
     }
 }
 

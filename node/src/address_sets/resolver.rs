@@ -27,6 +27,11 @@ pub(super) struct Resolver {
     pub(super) servers: Vec<IpAddr>,
 }
 
+/// The resolver's answer that a name has no address, as opposed to its failure to answer.
+#[derive(Debug, thiserror::Error)]
+#[error("the name does not exist or has no address")]
+pub(super) struct NoAddress;
+
 impl Resolver {
     /// Resolves the host `name`. Returns at least one address, IPv4 first, and the smallest TTL.
     pub(super) async fn resolve(&self, name: &str) -> Result<(Vec<IpAddr>, Duration)> {
@@ -44,7 +49,7 @@ impl Resolver {
         }
         if addresses.is_empty() {
             v4.and(v6)?;
-            bail!("the name does not exist or has no address");
+            bail!(NoAddress);
         }
         Ok((addresses, Duration::from_secs(ttl_s.into())))
     }

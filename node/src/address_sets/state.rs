@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use session::policy::RangeSet;
 use types::{Instant, Name};
 
+use crate::plan::fetched;
+use crate::plan::firewall::FetchedAddresses;
+
 /// The maximum number of address ranges in all fetched lists and host names together. A range takes 32 bytes.
 pub(super) const MAX_TOTAL_RANGES: usize = 4_000_000;
 
@@ -108,7 +111,8 @@ pub(super) struct AddressSetState {
 }
 
 impl AddressSetState {
-    /// Applies the address-sets of the configuration `valid`, and drops fetched addresses that no set uses.
+    /// Applies the address-sets of the configuration `valid`, and drops fetched addresses that no set uses. A set takes
+    /// over the list that another has downloaded from its URL.
     pub(super) fn configure(&mut self, valid: &Valid) {
         let (mut sets, mut sources) = (SourcesBySet::new(), BTreeMap::new());
         for set in &valid.authority().firewall.address_sets {
@@ -131,12 +135,37 @@ impl AddressSetState {
             sets.insert(set, vec![key.clone()]);
             sources.insert(key, SourceSettings::default());
         }
+        let before = self.copies.clone();
+        for (key, source) in sources.iter().filter(|(_, it)| !it.url.is_empty()) {
+            let is_from_url = |it: &&FetchedAddressList| it.fetch_info.url == source.url;
+            let own = before.get(key).filter(is_from_url);
+            if let Some(copy) = own.or_else(|| before.values().find(is_from_url)) {
+                self.copies.insert(key.clone(), copy.clone());
+            }
+        }
         let is_used = |key: &SourceKey| sources.contains_key(key);
         self.copies.retain(|key, _| is_used(key));
         self.fetch_results.retain(|key, _| is_used(key));
         self.differs_from_peer_since.retain(|key, _| is_used(key));
         self.peer_index.take_if(|_| sources.is_empty());
         (self.sources_by_set, self.source_settings) = (sets, sources);
+    }
+
+    /// The copies, under the keys by which the plan looks for them.
+    pub(super) fn fetched_addresses(&self) -> FetchedAddresses {
+        let mut oldest_first: Vec<_> = self.copies.iter().collect();
+        oldest_first.sort_by_key(|(_, it)| it.fetch_info.version);
+        let entries = oldest_first.into_iter().flat_map(|(key, copy)| {
+            let keys = match key {
+                SourceKey::List(set) => vec![
+                    fetched::list_key(set),
+                    fetched::url_key(&copy.fetch_info.url),
+                ],
+                SourceKey::Host(name) => vec![fetched::host_name_key(name)],
+            };
+            keys.into_iter().map(|it| (it, Arc::clone(&copy.ranges)))
+        });
+        entries.collect()
     }
 
     pub(super) fn find_by_checksum(&self, checksum: u64) -> Option<FetchedAddressList> {
@@ -303,6 +332,19 @@ pub(super) mod tests {
         );
         state.configure(&config_with_set(&["address 192.0.2.9"]));
         assert!(state.copies.is_empty());
+    }
+
+    #[test]
+    fn renamed_set_keeps_the_list_of_its_url() {
+        let mut state = state_with_set(&["url http://lists.example/a"]);
+        let copy = single_address_copy(LIST_URL, 9, 1);
+        state.store_fetched(&list_key(), copy).unwrap();
+        let pair = include_str!("../../../proto/config/examples/pair.conf");
+        let renamed = format!("{pair}config authority address-set blocked url {LIST_URL}\n");
+        state.configure(&config::check(&renamed).unwrap());
+        let keys: Vec<_> = state.copies.keys().collect();
+        assert_eq!(keys, [&SourceKey::List("blocked".to_owned())]);
+        assert!(state.fetched_addresses()[&fetched::url_key(LIST_URL)].contains(1));
     }
 
     #[test]

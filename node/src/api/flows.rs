@@ -98,13 +98,15 @@ pub(crate) fn compile_forwarding_state(
         .identity
         .find_router_and_node(valid)
         .map_err(ApiError::refused)?;
-    let fetched = Arc::clone(&ctx.running_config.get().fetched_addresses);
+    let running = ctx.running_config.get();
+    let fetched = (*running.fetched_addresses).clone();
+    let fetched = plan::fetched::with_new_sources_empty(fetched, valid, &running.valid);
     let process = DataPlaneProcessSettings {
         node: ctx.identity.id,
         ..DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS
     };
     let grouping = GroupAssignment::of(router, node);
-    let policy = (valid, &*fetched);
+    let policy = (valid, &fetched);
     let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (ctx.routing.cloned(), ConfiguredRouting::of(router, node));

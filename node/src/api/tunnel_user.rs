@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use config::edit::Edit;
 use config::key_pair::{PrivateKey, PublicKey};
 use config::schema::Kind;
-use config::valid::{NetworkInterface, Router, Tunnel, WireGuard};
+use config::valid::{NetworkInterface, Router, Tunnel, WireGuard, WireGuardPeer};
 use config::{Candidate, Valid};
 use ipnet::IpNet;
 use ops::ApiError;
@@ -71,7 +71,8 @@ impl Site<'_> {
         mut candidate: Candidate,
         request: &PrepareTunnelUserRequest,
     ) -> Result<PrepareTunnelUserReply, String> {
-        let mut networks = check_request(request)?;
+        let named = check_request(request)?;
+        let mut networks = named.clone();
         let mut router = self.validate(&candidate)?;
         let mut reply = PrepareTunnelUserReply {
             tunnel: request
@@ -93,7 +94,7 @@ impl Site<'_> {
             router = self.validate(&candidate)?;
         } else if request.subnet.is_some() {
             return Err(format!("tunnel {} already has its subnet", reply.tunnel));
-        } else {
+        } else if named.is_empty() {
             reply.notes.push(format!(
                 "The firewall rules of tunnel {} decide what the user reaches.",
                 reply.tunnel
@@ -103,6 +104,11 @@ impl Site<'_> {
         let (tunnel, wireguard, interface) =
             found.ok_or_else(|| format!("tunnel {} does not use WireGuard", reply.tunnel))?;
         let key = add_peer_edits(&router, (tunnel, wireguard, interface), request, &mut reply)?;
+        if named.is_empty() {
+            check_admits_unconfined_user(&candidate, tunnel, &wireguard.peers)?;
+        } else {
+            self.add_network_edits(&named, request, &mut reply);
+        }
         if networks.is_empty() {
             networks.extend(self.inner_interfaces(&router).flat_map(subnets_of));
         }
@@ -124,6 +130,32 @@ impl Site<'_> {
         );
         reply.qr_rows = qr_rows(&reply.client_config);
         Ok(reply)
+    }
+
+    /// Adds the edits that confine the user to `networks`, and with `all_traffic` to the uplinks.
+    fn add_network_edits(
+        &self,
+        networks: &[IpNet],
+        request: &PrepareTunnelUserRequest,
+        reply: &mut PrepareTunnelUserReply,
+    ) {
+        let peer = format!(
+            "authority router {} tunnel {} wireguard peer {}",
+            self.router, reply.tunnel, request.name
+        );
+        let uplinks = self.uplinks.iter().filter(|_| request.all_traffic);
+        let values = networks
+            .iter()
+            .map(|it| ("allowed-network", it.to_string()));
+        let values = values.chain(uplinks.map(|it| ("allowed-uplink", it.name.clone())));
+        let (edits, shown): (Vec<_>, Vec<_>) = values
+            .map(|(leaf, it)| (format!("{peer} {leaf} {it}"), it))
+            .unzip();
+        reply.edits.extend(edits);
+        reply.notes.push(format!(
+            "The router lets the user reach only {}.",
+            shown.join(", ")
+        ));
     }
 
     fn validate(&self, candidate: &Candidate) -> Result<Router, String> {
@@ -208,6 +240,31 @@ impl Site<'_> {
             |ip| SocketAddr::new(ip, port).to_string(),
         ))
     }
+}
+
+/// Fails if a user without networks would reach nothing: all `peers` of `tunnel` are confined, and it has no rule.
+fn check_admits_unconfined_user(
+    candidate: &Candidate,
+    tunnel: &Tunnel,
+    peers: &[WireGuardPeer],
+) -> Result<(), String> {
+    let is_exclusive = !peers.is_empty() && peers.iter().all(WireGuardPeer::is_confined);
+    if is_exclusive && !has_rule_for(candidate, tunnel) {
+        return Err(format!(
+            "tunnel {} has no firewall rule; name the networks that the user may reach",
+            tunnel.name
+        ));
+    }
+    Ok(())
+}
+
+/// Whether a firewall rule of `candidate` names `tunnel` as its ingress interface.
+fn has_rule_for(candidate: &Candidate, tunnel: &Tunnel) -> bool {
+    candidate.validate().is_ok_and(|valid| {
+        let rules = valid.authority().firewall.rules.iter();
+        let mut interfaces = rules.flat_map(|it| &it.conditions.ingress_interfaces);
+        interfaces.any(|it| it.value == tunnel.name)
+    })
 }
 
 /// Adds the edits for the new peer to `reply`, and returns its private key.
@@ -460,6 +517,27 @@ mod tests {
             assert!(!config::render(&config).contains(value(file, "PrivateKey")));
         }
         assert_eq!(valid.authority().firewall.rules.len(), 1);
+    }
+
+    #[test]
+    fn named_networks_belong_to_the_user_and_not_to_the_tunnel() {
+        let mut config = pair();
+        let confined = PrepareTunnelUserRequest {
+            networks: vec!["192.0.2.11/32".into()],
+            all_traffic: true,
+            ..request("contractor")
+        };
+        add_user(&mut config, &confined).unwrap();
+        let valid = config.validate().unwrap();
+        let peer = &valid.routers()[0].tunnels[0].wireguard().unwrap().peers[0];
+        assert_eq!(
+            peer.allowed_networks,
+            ["192.0.2.11/32".parse::<IpNet>().unwrap()]
+        );
+        assert_eq!(peer.allowed_uplinks, [types::Name::from("wan")]);
+        assert!(valid.authority().firewall.rules.is_empty());
+        let error = add_user(&mut config, &request("phone")).unwrap_err();
+        assert!(error.contains("name the networks"), "{error}");
     }
 
     #[test]

@@ -14,9 +14,10 @@ use session::policy::{
 };
 use types::{Name, Protocol};
 
+use super::dynamic_addresses::DynamicSets;
 use super::redundancy::GroupAssignment;
 
-/// The addresses of each address-set that were resolved from its host names or downloaded from its URL.
+/// The addresses of each resolved host name and downloaded list, under the keys of [`super::fetched`].
 pub(crate) type FetchedAddresses = BTreeMap<Name, Arc<RangeSet>>;
 
 /// The ICMP and ICMPv6 type numbers of an echo request, the only ICMP message that opens a session.
@@ -31,6 +32,7 @@ pub(crate) struct FirewallCompiler<'a> {
     /// large list is not copied.
     address_sets: BTreeMap<&'a Name, Vec<Arc<RangeSet>>>,
     port_sets: BTreeMap<&'a Name, Arc<RangeSet>>,
+    dynamic_sets: DynamicSets<'a>,
 }
 
 impl<'a> FirewallCompiler<'a> {
@@ -39,12 +41,25 @@ impl<'a> FirewallCompiler<'a> {
         router: &'a Router,
         fetched: &FetchedAddresses,
     ) -> Self {
+        let sets = firewall.address_sets.iter();
+        let members: BTreeMap<_, _> = sets
+            .map(|it| (&it.name, super::fetched::members_of(it, fetched)))
+            .collect();
+        let missing = members.iter().filter(|(_, it)| it.is_missing);
+        let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
         let mut compiler = Self {
             router,
+            dynamic_sets: DynamicSets::new(firewall, router, &missing),
             router_addresses: Arc::new(own_addresses(router)),
             address_sets: BTreeMap::new(),
             port_sets: BTreeMap::new(),
         };
+        for host in &firewall.hosts {
+            let reserved = RangeSet::of_prefixes(host.reservation.map(Into::into));
+            let placeholders = fetched.get(&host.name).cloned();
+            let parts = [Arc::new(reserved)].into_iter().chain(placeholders);
+            compiler.address_sets.insert(&host.name, parts.collect());
+        }
         // Each round compiles the sets whose member sets are compiled.
         for _ in 0..MAX_SET_NESTING_DEPTH {
             for set in &firewall.address_sets {
@@ -52,9 +67,9 @@ impl<'a> FirewallCompiler<'a> {
                 let waits =
                     |it: &'a AddressMatch| matches!(it, AddressMatch::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.addresses.iter().any(waits) {
-                    let own = fetched
+                    let own = members
                         .get(&set.name)
-                        .filter(|_| set.has_url_or_host_names());
+                        .map_or(&[][..], |it| it.parts.as_slice());
                     let parts = compiler.flatten_address_set(&set.addresses, own);
                     compiler.address_sets.insert(&set.name, parts);
                 }
@@ -74,7 +89,28 @@ impl<'a> FirewallCompiler<'a> {
     }
 
     pub(crate) fn compile_rules(&self, rules: &[FirewallRule]) -> to::Firewall {
-        to::Firewall::new(rules.iter().map(|it| self.compile_rule(it)).collect())
+        let configured = rules.iter().map(|it| self.compile_rule(it));
+        to::Firewall::new(super::tunnel_users::around(self.router, configured))
+    }
+
+    /// The conditions of a NAT rule that forwards flows. It forwards none while a list that it excludes is missing.
+    pub(super) fn forwarding_match(&self, from: &FlowConditions) -> FlowMatch {
+        let mut conditions = self.flow_match(from);
+        if let Some(strictest) = self
+            .dynamic_sets
+            .strictest_conditions(from, &conditions, true)
+        {
+            (conditions.source, conditions.destination) = strictest;
+        }
+        conditions
+    }
+
+    /// Whether any of `conditions` name a host.
+    pub(super) fn names_hosts<'c>(
+        &self,
+        mut conditions: impl Iterator<Item = &'c FlowConditions>,
+    ) -> bool {
+        conditions.any(|it| self.dynamic_sets.hosts_of(it).is_some())
     }
 
     fn compile_rule(&self, from: &FirewallRule) -> to::FirewallRule {
@@ -90,7 +126,10 @@ impl<'a> FirewallCompiler<'a> {
                 RateLimitScope::Source => RateLimit::per_source,
             });
         let definition = format!("{:?}", from.conditions);
-        let conditions = self.flow_match(&from.conditions);
+        let mut conditions = self.flow_match(&from.conditions);
+        let admits = action == to::Action::Allow;
+        self.dynamic_sets
+            .fail_closed(&from.conditions, &mut conditions, admits);
         to::FirewallRule {
             logs_matches: from.log,
             marking: from.marking,
@@ -105,6 +144,7 @@ impl<'a> FirewallCompiler<'a> {
             terms.map(|it| it.value.clone()).collect()
         };
         FlowMatch {
+            dynamic: self.dynamic_sets.hosts_of(from),
             tenants: tenants(false),
             excluded_tenants: tenants(true),
             ingress: compile_condition(&from.ingress_interfaces, |it| self.interface_ranges(it)),
@@ -167,9 +207,9 @@ impl<'a> FirewallCompiler<'a> {
     fn flatten_address_set(
         &self,
         members: &[AddressMatch],
-        fetched: Option<&Arc<RangeSet>>,
+        fetched: &[Arc<RangeSet>],
     ) -> Vec<Arc<RangeSet>> {
-        let (mut configured, mut parts) = (Vec::new(), Vec::from_iter(fetched.cloned()));
+        let (mut configured, mut parts) = (Vec::new(), fetched.to_vec());
         for member in members {
             let mut of_member = self.resolve_addresses(member).into_iter();
             configured.extend(of_member.next());

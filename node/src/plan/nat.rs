@@ -179,7 +179,7 @@ pub(super) fn compile_destination_nat_rules(
 ) -> Vec<NatRule<DestinationNatAction>> {
     let compile = |rule: &valid::NatRule| {
         let (address, port) = (rule.to_address?, rule.to_port);
-        let mut conditions = compiler.flow_match(&rule.conditions);
+        let mut conditions = compiler.forwarding_match(&rule.conditions);
         exclude_other_family(&mut conditions, address);
         Some(NatRule::new(
             rule.number,

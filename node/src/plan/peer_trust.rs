@@ -14,6 +14,7 @@ pub(super) fn compile(authority: &Authority, router: &Router) -> PeerTrust {
         });
         let trusted = TrustedPeer {
             keys: keys.collect(),
+            invitation_expires_unix_s: peer.invitation_expires_unix_s,
             tenants: peer.tenants.clone(),
             prefixes: peer.prefixes.clone(),
         };

@@ -34,7 +34,10 @@ pub(crate) fn compile(
     let compiler = FirewallCompiler::new(&authority.firewall, router, fetched);
     let (source_rules, redirects) =
         super::nat::compile_snat_and_redirect_rules(&compiler, &router.nat_rules);
+    let of_nat = router.nat_rules.iter().map(|it| &it.conditions);
+    let names_hosts = compiler.names_hosts(rules.iter().map(|it| &it.conditions).chain(of_nat));
     policy
+        .with_named_hosts(names_hosts)
         .with_peer_routes(resolver.compile_peer_routes())
         .with_nat(nat)
         .with_stale_addresses(super::delegation::stale_addresses(router))
@@ -81,6 +84,7 @@ fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::Servic
             .access_policies
             .iter()
             .map(compile_access_rule)
+            .chain(resolver.denials_of_unshared_networks(from))
             .collect(),
         allows_source_nat: matches!(from.source_nat, SourceNatMode::NetworkInterface),
         routing: resolver.compile_route(from),

@@ -123,7 +123,31 @@ impl<'a> ServiceResolver<'a> {
         };
         let mut peers = preference.peers.iter();
         let has_choice = !local.is_empty() || peers.any(|it| !prefixes_of(it).is_empty());
-        has_choice.then(|| to::PeerRoutes::new(&preference, prefixes_of, order))
+        let mut routes =
+            has_choice.then(|| to::PeerRoutes::new(&preference, prefixes_of, order))?;
+        if let Some(sharing) = self.sharing(service) {
+            (routes.shared_networks, routes.closed_networks) =
+                (sharing.listed.to_vec(), sharing.closed_networks());
+        }
+        Some(routes)
+    }
+
+    /// The access rules that keep the networks which `service` does not share from using it.
+    pub(super) fn denials_of_unshared_networks(&self, service: &Service) -> Vec<to::AccessRule> {
+        self.sharing(service)
+            .map(|it| it.denials())
+            .unwrap_or_default()
+    }
+
+    fn sharing<'s>(&'s self, service: &'s Service) -> Option<super::shared_networks::Sharing<'s>> {
+        let mut routes = self.routes_of(service).iter();
+        let listed = routes.find_map(|it| it.options.shared_networks.as_deref())?;
+        Some(super::shared_networks::Sharing::new(
+            self.authority,
+            self.router,
+            service,
+            listed,
+        ))
     }
 
     /// The choice among the paths to all peers of `service`.

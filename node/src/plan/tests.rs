@@ -80,6 +80,7 @@ fn evaluate_policy<'a>(
         egress: None,
         tenant: selection.tenant,
         key: *key,
+        facts: session::policy::FlowFacts::default(),
     };
     Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
 }

@@ -29,7 +29,7 @@ pub(crate) fn is_hidden_set(name: &Name) -> bool {
     name.as_str().starts_with(SET_NAME_PREFIX)
 }
 
-fn set_name(host: &str) -> Name {
+pub(super) fn set_name(host: &str) -> Name {
     format!("{SET_NAME_PREFIX}{host}").as_str().into()
 }
 

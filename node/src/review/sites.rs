@@ -17,6 +17,7 @@ use session::policy::{
 };
 use types::{Giid, MacAddr, Name, Protocol};
 
+use super::hosts::HostPlaceholders;
 use super::leases::LeasePlaceholders;
 use crate::plan;
 use crate::plan::firewall::FetchedAddresses;
@@ -42,12 +43,14 @@ pub(super) struct AddressPlaceholders {
     router: Name,
     set_addresses: BTreeMap<AddressSetIdentity, Arc<RangeSet>>,
     leases: LeasePlaceholders,
+    hosts: HostPlaceholders,
 }
 
 impl AddressPlaceholders {
     pub(super) fn new<'a>(configurations: impl Iterator<Item = &'a Valid>, router: &str) -> Self {
         let (mut set_addresses, mut leases) = (BTreeMap::new(), LeasePlaceholders::default());
-        for valid in configurations {
+        let configurations: Vec<_> = configurations.collect();
+        for valid in &configurations {
             let sets = &valid.authority().firewall.address_sets;
             for set in sets.iter().filter(|it| it.has_url_or_host_names()) {
                 let offset = u32::try_from(set_addresses.len() + 1).unwrap_or_default();
@@ -67,6 +70,7 @@ impl AddressPlaceholders {
             router: router.into(),
             set_addresses,
             leases,
+            hosts: HostPlaceholders::new(&configurations, router),
         }
     }
 
@@ -83,6 +87,7 @@ impl AddressPlaceholders {
         let members =
             |set: &AddressSet| self.set_addresses.get(&address_set_identity(set)).cloned();
         sets.filter_map(|it| Some((it.name.clone(), members(it)?)))
+            .chain(self.hosts.of(valid))
             .collect()
     }
 
@@ -91,14 +96,18 @@ impl AddressPlaceholders {
         let members = self.set_addresses.iter();
         let members = members
             .map(|((name, ..), set)| ((**set).clone(), format!("the fetched members of {name}")));
-        members.chain(self.leases.descriptions()).collect()
+        members
+            .chain(self.hosts.descriptions())
+            .chain(self.leases.descriptions())
+            .collect()
     }
 
-    /// Whether `conditions` refer to a fetched address-set, whose real addresses could change what they match.
+    /// Whether `conditions` refer to a host or a fetched address-set, whose real addresses could change what they match.
     pub(super) fn uses_fetched_address_set(&self, conditions: &FlowMatch) -> bool {
         let sources = conditions.source.include.iter();
         let mut sets = sources.chain(&conditions.destination.include);
-        sets.any(|set| self.set_addresses.values().any(|it| Arc::ptr_eq(it, set)))
+        conditions.dynamic.is_some()
+            || sets.any(|set| self.set_addresses.values().any(|it| Arc::ptr_eq(it, set)))
     }
 
     /// Compiles `node` for the policy analysis. `valid` must already have the placeholder leases.

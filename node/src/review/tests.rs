@@ -429,6 +429,20 @@ fn widened_port_forward_is_reported_as_gained_access_on_each_public_address() {
 }
 
 #[test]
+fn review_names_a_host_that_loses_access() {
+    let mut lines = firewall_rule_lines(10, &["source tv", "destination !router", "action reject"]);
+    lines.push("host tv mac-address 02:00:00:00:00:07".to_owned());
+    let review = review_office_change(&lines);
+    assert_eq!(review.problems, []);
+    let names_host = |it: &String| it.contains("host tv at 02:00:00:00:00:07");
+    let changes = review.access_changes;
+    assert!(
+        !changes.is_empty() && changes.iter().all(names_host),
+        "{changes:#?}"
+    );
+}
+
+#[test]
 fn review_names_fetched_address_sets_and_truncates_long_change_lists() {
     let mut lines = firewall_rule_lines(10, &["tenant guest", "destination listed", "action drop"]);
     lines.push("address-set listed url https://lists.example/drop.txt".to_owned());

@@ -5,8 +5,8 @@ mod router;
 mod services;
 
 use config::valid::{
-    AddressSet, AssertionExpectation, FirewallRule, FlowConditions, PortSet, RateLimitScope,
-    ReachabilityAssertion, RuleAction,
+    AddressSet, AssertionExpectation, FirewallRule, FlowConditions, Host, PortSet, RateLimitScope,
+    ReachabilityAssertion, RuleAction, Tunnel, WireGuardPeer,
 };
 use forwarding::stats::hits::PolicyHits;
 use ops::ApiError;
@@ -33,8 +33,13 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     };
     let rules = firewall.rules.iter();
     let rules = rules.map(|it| rule_entry(it, &policy, &hits));
+    let users = crate::plan::tunnel_users::confined_peers(router);
+    let rules = users
+        .map(|(tunnel, peer)| vpn_user_entry(tunnel, peer))
+        .chain(rules);
     let address_sets = firewall.address_sets.iter();
     let address_sets = address_sets.map(|it| address_set_row(ctx, it));
+    let address_sets = address_sets.chain(firewall.hosts.iter().map(host_row));
     let groups = services::services_in_match_order(valid.authority(), router, node);
     let services = groups
         .iter()
@@ -119,6 +124,40 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     }
 }
 
+fn vpn_user_entry(tunnel: &Tunnel, peer: &WireGuardPeer) -> FirewallEntry {
+    let networks = condition_text("", &peer.allowed_networks);
+    let uplinks = condition_text("interface ", &peer.allowed_uplinks);
+    let allowed: Vec<_> = networks.into_iter().chain(uplinks).collect();
+    FirewallEntry {
+        source: format!(
+            "interface {}; {}",
+            tunnel.name,
+            join_with_omitted_count(&peer.allowed_ips)
+        ),
+        destination: format!("all but {}", allowed.join(" and ")),
+        description: Some("VPN user; may reach the rest unless a rule refuses it".to_owned()),
+        ..row_matching_any_traffic(
+            "vpn-user",
+            &format!("{}/{}", tunnel.name, peer.name),
+            "drop",
+        )
+    }
+}
+
+fn host_row(host: &Host) -> FirewallSet {
+    let macs = host.macs.iter().map(ToString::to_string);
+    let values: Vec<_> = macs
+        .chain(host.reservation.map(|it| it.to_string()))
+        .collect();
+    FirewallSet {
+        name: host.name.to_string(),
+        kind: "host".to_owned(),
+        values: truncated_value_list(&values),
+        value_count: values.len() as u64,
+        ..FirewallSet::default()
+    }
+}
+
 fn assertion_entry(assertion: &ReachabilityAssertion) -> FirewallEntry {
     let action = match assertion.expectation {
         AssertionExpectation::Never => "never",
@@ -181,9 +220,13 @@ fn join_with_omitted_count(values: &[impl ToString]) -> String {
 }
 
 fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
-    let sources = set.url.iter().chain(&set.host_names);
+    let url = set
+        .url
+        .iter()
+        .map(|it| config::secrets::mask_url(it).into_owned());
+    let sources = url.chain(set.host_names.iter().cloned());
     let addresses = set.addresses.iter().map(ToString::to_string);
-    let values = sources.clone().cloned().chain(addresses);
+    let values = sources.clone().chain(addresses);
     let mut row = FirewallSet {
         name: set.name.to_string(),
         kind: "address-set".to_owned(),

@@ -46,8 +46,14 @@ fn authentication_of(ctx: &NodeView, router: &Router, peer: &Name) -> PeerAuthen
     let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
     let is_silent = paths.all(|it| it.state.status == svr::Status::Down);
     let status = data_plane.svr_key_exchange(peer, now);
+    let entry = router.peers.iter().find(|it| it.name == *peer);
+    let expiry = entry.and_then(|it| it.invitation_expires_unix_s);
+    let is_expired = expiry.is_some_and(|it| it <= ctx.clock.unix_millis() / 1_000);
     let problem = match (&router.private_key, status.problem) {
         (None, _) => Some("no-private-key"),
+        (Some(_), _) if is_expired && is_active && status.last_handshake.is_none() => {
+            Some("invitation-expired")
+        }
         (Some(_), problem) => problem
             .or(is_silent.then_some(forwarding::KeyExchangeProblem::NoReply))
             .filter(|_| is_active)

@@ -334,6 +334,16 @@ fn start_config_reconciler(
         shutdown: subsystem.shutdown(),
     };
     subsystem.spawn_actor("reconcile", parts.clock, follow);
+    let invitations = crate::configuration::invitations::InvitationRecorder {
+        router: parts.identity.router.clone(),
+        control: parts.cluster.control.clone(),
+        data_plane: parts.data_plane.clone(),
+        clock: parts.clock,
+        running: running.clone(),
+        used: std::collections::BTreeMap::new(),
+        check_at: None,
+    };
+    subsystem.spawn_actor("invitations", parts.clock, invitations);
     let timer = ConfirmationTimer::new(parts.cluster.control.clone(), parts.clock);
     subsystem.spawn_actor("confirmation", parts.clock, timer);
 }

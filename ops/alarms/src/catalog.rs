@@ -148,7 +148,7 @@ pub static CATALOG: &[AlarmDefinition] = &[
     AlarmDefinition {
         kind: "address-set-missing", category: Category::System, severity: Severity::Critical, raise_and_clear_delays_s: (10, 1),
         cause: "An address-set has no copy of its list, or none of its host names has resolved yet.",
-        impact: "Firewall rules match none of those addresses, so a block list blocks nothing.",
+        impact: "Rules fail closed: a block list blocks every new transit flow, and an allow list admits none.",
         next_step: "See 'tandem show firewall' for the error of the last attempt.",
     },
     AlarmDefinition {

@@ -110,7 +110,13 @@ async fn fetch_site(how: &CommitOptions) -> Result<(ConfigReply, Site), Failure>
     let public_key = client.call(ShowPeersRequest::default()).await?.public_key;
     let public_key = public_key.as_deref().and_then(PublicKey::parse);
     let leases = fetch_uplink_addresses(&client).await?;
-    let site = Site::read(&base.text, &base.router, public_key, &leases)?;
+    let site = Site::read(
+        &base.text,
+        &base.router,
+        public_key,
+        &leases,
+        base.unix_ms / 1_000,
+    )?;
     Ok((base, site))
 }
 

@@ -54,8 +54,8 @@ pub struct AddUserArgs {
     /// The address or DNS name that the client connects to [default: the tunnel's public-address, or the uplink's].
     #[arg(long, value_name = "HOST")]
     public_address: Option<String>,
-    /// What the client sends through the tunnel, and what a new tunnel may reach [default: the inner subnets, or
-    /// those of the tenant lan for a new tunnel].
+    /// The only networks that the router lets this user reach [default: what the tunnel's firewall rules allow, which
+    /// for a new tunnel is the tenant lan].
     #[arg(long = "network", value_name = "PREFIX", value_delimiter = ',')]
     networks: Vec<String>,
     /// The client sends everything through the tunnel, and a new tunnel may use the uplinks.

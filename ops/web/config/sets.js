@@ -1,5 +1,5 @@
 // @ts-check
-// The tables of address sets, port sets and assertions.
+// The tables of address sets, hosts, port sets and assertions.
 
 import { CONDITION_COLUMNS } from "./firewall.js";
 import { addButton, listCard } from "./list.js";
@@ -14,6 +14,13 @@ export function sets(context) {
       rows: authority.all("address-set"),
       columns: { Name: "name", Addresses: "address", "Host names": "host-name", URL: "url", Description: "description" },
       add: addButton(context, "address set", { parents: [authority], list: "address-set" }),
+    }),
+    listCard(context, {
+      title: "Hosts",
+      note: "A rule or set that names a host follows its MAC addresses to every IPv4 and IPv6 address.",
+      rows: authority.all("host"),
+      columns: { Name: "name", "MAC addresses": "mac-address", Reservation: "reservation", Description: "description" },
+      add: addButton(context, "host", { parents: [authority], list: "host" }),
     }),
     listCard(context, {
       title: "Port sets",

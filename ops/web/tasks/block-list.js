@@ -15,7 +15,7 @@ export function blockList(context) {
   const url = text("URL", { type: "url", placeholder: "a list that the router downloads" });
   const list = text("Addresses", { rows: 6, help: "Addresses, prefixes, ranges or host names. Comments start with # or a semicolon." });
   const onUplinks = check(`Only on ${uplinks.join(", ")}`, true, "Public lists often include private networks.");
-  const note = "Blocks connections to and from these addresses, including port forwards.";
+  const note = "Blocks connections to and from these addresses, including port forwards. Until a URL or host name has been fetched, the rules block every new connection.";
   shortForm(context, "Block a list", { note, fields: [title, url, list, ...(uplinks.length > 0 ? [onUplinks] : [])] }, () => {
     const name = named(title.input.value);
     const values = splitList(list.input.value.replace(/[#;].*/g, ""));

@@ -29,7 +29,7 @@ export function ruleForm(context, rule, initial = rule?.data) {
   const old = (/** @type {string} */ leaf) => members(initial, leaf).join(", ");
   const uplinks = uplinkNames(router).join(", ");
   const networks = [["", "any"], ...namesOf(allNetworks(router)).filter((it) => it !== uplinks), ...(uplinks ? [[uplinks, `Internet (${uplinks})`]] : [])];
-  const addresses = { placeholder: "any", suggestions: [...authority.names("address-set"), "router"] };
+  const addresses = { placeholder: "any", suggestions: [...authority.names("address-set"), ...authority.names("host"), "router"] };
   const lists = {
     "ingress-interface": choice("From network", networks, old("ingress-interface")),
     source: text("From address", { ...addresses, value: old("source") }),

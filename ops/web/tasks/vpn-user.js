@@ -45,7 +45,7 @@ export function addVpnUser(context) {
   const publicAddress = text("Public address or host name", { placeholder: "automatic" });
   const allTraffic = check("Send Internet traffic through the VPN", false);
   const tunnel = text("Tunnel", { placeholder: "automatic", suggestions: tunnels, help: "A new name creates a tunnel." });
-  const networks = text("Networks", { placeholder: "automatic", help: "The prefixes that the device sends through the VPN." });
+  const networks = text("Networks", { placeholder: "automatic", help: "The only prefixes that this user may reach." });
   const subnet = text("Subnet of a new tunnel", { placeholder: "a free /24" });
   const note = `Each device needs its own user.${tunnels.length > 0 ? "" : " The first one also creates a WireGuard tunnel, and a rule that lets its users reach the LAN."}`;
   /** @type {PreparedUser} */

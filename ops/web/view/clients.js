@@ -8,7 +8,7 @@ import { bits } from "../config/prefix.js";
 import { Entry, loadSchema, members } from "../config/tree.js";
 import { badge, button, h, number, panel, scaled, tell } from "../dom.js";
 import { PagedTable } from "../paged-table.js";
-import { block, blockingRules, labelOf, reserve, unblock } from "../tasks/client.js";
+import { block, blockingRules, labelOf, reserve, sourcesOf, unblock } from "../tasks/client.js";
 import { traceCard } from "../troubleshoot/trace.js";
 
 /** @import { Data } from "../config/tree.js" */
@@ -25,31 +25,36 @@ function trace(client) {
   tell(`Trace from ${labelOf(client)}`, traceCard((path, body) => post(node ? `${path}?${new URLSearchParams({ node })}` : path, body), client.address));
 }
 
-/** @returns {Promise<Map<string, string>>} The state of each address that the candidate blocks. */
-async function blockedAddresses() {
+/** @returns {Promise<(client: Data) => string | undefined>} Tells how the candidate blocks a client. */
+async function blockStates() {
   const authority = new Entry(await loadSchema(), JSON.parse(latest?.json ?? "{}").authority);
   const changed = new Set(latest?.changes.map((it) => it.line));
-  return new Map(blockingRules(authority).flatMap((rule) => members(rule.data, "source").map((it) => [it, changed.has(`${rule.path} source ${it}`) ? "block uncommitted" : "blocked"])));
+  const states = new Map(blockingRules(authority).flatMap((rule) => members(rule.data, "source").map((it) => [it, changed.has(`${rule.path} source ${it}`) ? "block uncommitted" : "blocked"])));
+  return (client) => {
+    const sources = sourcesOf(authority, client);
+    const found = sources.filter((it) => states.has(it));
+    // A rule with addresses does not follow a host that has a MAC address to its next one.
+    const isWhole = client.mac ? found[0] === sources[0] && sources[0] !== client.address : found.length === sources.length;
+    return found.length > 0 && !isWhole ? "partly blocked" : states.get(found[0]);
+  };
 }
 
 /** @param {View} view Its argument is the initial filter. */
 export function clients(view) {
   /** @type {Data[]} */
   let hosts = [];
-  /** @type {Map<string, string>} */
-  let blocked = new Map();
+  /** @type {(client: Data) => string | undefined} */
+  let state = () => undefined;
   let mayEdit = true;
   /** @type {(label: string, open: typeof block, host: Data) => HTMLElement} */
   const action = (label, open, host) => button(label, async () => open(await loadContext(view), hosts.find((it) => keyOf(it) === keyOf(host)) ?? host), ".small");
   const tools = (/** @type {Data} */ it) => mayEdit && h(
     "span.tools",
     it.mac && it.assignment !== "reservation" && !it.address.includes(":") && action("Reserve…", reserve, it),
-    [it.address, ...it.other_addresses].some((one) => !blocked.has(one)) && action("Block…", block, it),
-    [it.address, ...it.other_addresses].some((one) => blocked.has(one)) && action("Unblock…", unblock, it),
+    [undefined, "partly blocked"].includes(state(it)) && action("Block…", block, it),
+    state(it) && action("Unblock…", unblock, it),
     button("Trace…", () => trace(it), ".small"),
   );
-  /** @type {(host: Data) => string | undefined} A host can take another address after it was blocked. */
-  const state = (it) => (blocked.get(it.address) === "blocked" && it.other_addresses.some((/** @type {string} */ one) => !blocked.has(one)) ? "partly blocked" : blocked.get(it.address));
   const details = (/** @type {Data} */ it) => [it.assignment !== "none" && it.assignment, it.other_addresses.length > 0 && `${it.other_addresses.length} more`].filter(Boolean).join(", ");
   /** @type {import("../paged-table.js").Column<Data>[]} */
   const columns = [
@@ -85,7 +90,7 @@ export function clients(view) {
   });
   const redraw = () => hosts.length > 0 && list.show(hosts);
   const onchange = async () => {
-    if (latest) blocked = await blockedAddresses();
+    if (latest) state = await blockStates();
     redraw();
   };
   updates.addEventListener("change", onchange, { signal: view.signal });

@@ -103,12 +103,12 @@ impl fmt::Display for Edit {
         match self {
             Self::Create(path) => write!(f, "{path}"),
             Self::Set(path, leaf, value) => {
-                let value = quote(mask_if_secret(leaf, value));
+                let value = quote(&mask_if_secret(leaf, value));
                 write!(f, "{path} {} {value}", leaf.name)
             }
             Self::Unset(path, leaf, None) => write!(f, "delete {path} {}", leaf.name),
             Self::Unset(path, leaf, Some(value)) => {
-                let value = quote(mask_if_secret(leaf, value));
+                let value = quote(&mask_if_secret(leaf, value));
                 write!(f, "delete {path} {} {value}", leaf.name)
             }
             Self::Delete(path) => write!(f, "delete {path}"),
@@ -168,6 +168,7 @@ impl Candidate {
         let mut changes = diff::changes_to_create(self.find(path)?, &target);
         // The placeholder would stand for whatever secret the cluster has at the new path.
         changes.retain(|it| !matches!(&it.edit, Edit::Set(_, leaf, value) if leaf.kind.is_secret() && value == SECRET_MASK));
+        crate::secrets::name_source_of_masked_url(&mut changes, path);
         self.find_or_create(target.steps());
         changes
             .iter()
@@ -201,7 +202,7 @@ impl Candidate {
         let block = self.find(path).into_iter();
         let words = block.flat_map(|it| it.leaf_values(leaf));
         words
-            .map(|word| mask_if_secret(leaf, &word.text).to_owned())
+            .map(|word| mask_if_secret(leaf, &word.text).into_owned())
             .collect()
     }
 

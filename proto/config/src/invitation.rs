@@ -14,6 +14,8 @@ use crate::schema::Kind;
 
 /// The text with which every token begins.
 pub const TOKEN_PREFIX: &str = "tandempeer";
+/// The description of the entries that `tandem peer` creates and may therefore delete.
+pub const CREATED_ENTRY_DESCRIPTION: &str = "Created by tandem peer";
 /// The maximum length of a token's text, white space included.
 pub const MAX_TOKEN_BYTES: usize = 16_384;
 const TOKEN_VERSION: char = '1';

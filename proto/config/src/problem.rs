@@ -149,7 +149,7 @@ impl Problem {
 
     /// Sets the offending value, truncated if it is too long to quote.
     pub(crate) fn with_value(mut self, value: &str) -> Self {
-        self.value = Some(excerpt(value).into_owned());
+        self.value = Some(excerpt(&crate::secrets::mask_if_url(value)).into_owned());
         self
     }
 

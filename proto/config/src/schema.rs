@@ -23,6 +23,7 @@ pub mod dhcp;
 pub mod dhcp_client;
 pub mod dns;
 pub mod firewall;
+pub mod host;
 pub mod host_service;
 pub mod interface;
 pub mod kind;

@@ -2,6 +2,9 @@
 //!
 //! Text is edited in place to preserve layout and comments.
 
+mod url;
+
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::candidate::{Block, Candidate, LocatedText};
@@ -10,6 +13,9 @@ use crate::grammar::{parse_lenient, quote, split_tokens};
 use crate::schema::{Item, Kind, Leaf};
 use crate::text::strip_bom;
 
+pub use url::mask_url;
+pub(crate) use url::{is_masked_url, mask_if_url, name_source_of_masked_url};
+
 /// The mask that is displayed instead of a secret. No leaf accepts it as a value.
 pub const SECRET_MASK: &str = "(hidden)";
 
@@ -17,6 +23,7 @@ pub const SECRET_MASK: &str = "(hidden)";
 pub fn may_contain_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     text.contains(crate::invitation::TOKEN_PREFIX)
+        || text.contains("://")
         || SECRET_KEYWORDS.iter().any(|word| text.contains(word))
 }
 
@@ -30,13 +37,13 @@ impl Candidate {
     /// Returns a copy with each secret replaced by the mask.
     #[must_use]
     pub fn with_secrets_masked(&self) -> Self {
-        self.map_secrets(|_| Some(SECRET_MASK.to_owned()))
+        self.map_secrets(|found| Some(mask_if_secret(found.leaf, &found.word.text).into_owned()))
     }
 
     /// Returns a copy with each mask replaced by a well-formed dummy value; see [`replace_masks_with_dummy_secrets`].
     #[must_use]
     pub fn with_dummy_secrets(&self) -> Self {
-        self.map_secrets(|found| (found.word.text == SECRET_MASK).then(|| dummy_secret(found.leaf)))
+        self.map_secrets(|found| found.is_masked().then(|| found.dummy()))
     }
 
     fn map_secrets(&self, replacement: impl Fn(&SecretValue) -> Option<String>) -> Self {
@@ -63,11 +70,15 @@ pub fn mask_secrets(text: &str) -> String {
     let values: Vec<_> = secrets.map(|found| found.word.text).collect();
     let live = replace_last_token_of_lines(text, |_, line| {
         let mut tokens = line.split_whitespace();
-        if !tokens.any(|word| is_secret_keyword(word.trim_matches('"'))) {
+        let is_keyword = |word| is_secret_keyword(word) || url::is_url_keyword(word);
+        if !tokens.any(|word| is_keyword(word.trim_matches('"'))) {
             return None;
         }
         let words = split_tokens(line).ok()?;
         let [(leaf, _), (value, _)] = words.last_chunk::<2>()?;
+        if url::is_url_keyword(leaf) && value.contains("://") {
+            return Some(mask_url(value).into_owned());
+        }
         (is_secret_keyword(leaf) && values.contains(value)).then(|| SECRET_MASK.to_owned())
     });
     let lines = live.split_inclusive('\n');
@@ -85,6 +96,8 @@ fn mask_secret_in_comment(line: &str) -> String {
     let Some((start, _)) = line.match_indices('#').find(is_start) else {
         return line.to_owned();
     };
+    let (setting, comment) = line.split_at(start);
+    let line = &(setting.to_owned() + &url::mask_urls_in_comment(comment));
     let comment = line.split_at(start).1;
     let mut end = start;
     for word in comment.split_inclusive([' ', '\t']) {
@@ -94,7 +107,7 @@ fn mask_secret_in_comment(line: &str) -> String {
             return format!("{before}{SECRET_MASK}\n");
         }
     }
-    line.to_owned()
+    line.clone()
 }
 
 /// Replaces each mask in `text` with the secret at the same path in `from`. A mask without such a secret stays, and
@@ -103,9 +116,16 @@ pub fn unmask_secrets(text: &str, from: &str) -> String {
     if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    let secrets = secrets_in_text(from).into_iter();
-    let known: BTreeMap<_, _> = secrets.map(|it| (it.leaf_path, it.word.text)).collect();
-    replace_secret_masks(text, |found| known.get(&found.leaf_path).cloned())
+    let stored = secrets_in_text(from);
+    let known: BTreeMap<_, _> = stored.iter().map(|it| (&it.leaf_path, it)).collect();
+    replace_secret_masks(text, |found, all| {
+        let secret = if found.word.text == SECRET_MASK {
+            known.get(&found.leaf_path).copied()
+        } else {
+            url::stored_url(found, all, &stored)
+        };
+        secret.map(|it| it.word.text.clone())
+    })
 }
 
 /// Replaces each mask in `text` with a well-formed dummy value, so that the rest can be validated without the secrets.
@@ -113,7 +133,7 @@ pub fn replace_masks_with_dummy_secrets(text: &str) -> String {
     if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    replace_secret_masks(text, |found| Some(dummy_secret(found.leaf)))
+    replace_secret_masks(text, |found, _| Some(found.dummy()))
 }
 
 pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
@@ -131,11 +151,13 @@ pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     format!("{method}{}", "0".repeat(64))
 }
 
-pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
+pub(crate) fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> Cow<'a, str> {
     if leaf.kind.is_secret() {
-        SECRET_MASK
+        SECRET_MASK.into()
+    } else if leaf.kind.is_url() {
+        mask_url(value)
     } else {
-        value
+        value.into()
     }
 }
 
@@ -160,19 +182,44 @@ struct SecretValue {
     word: LocatedText,
 }
 
-fn replace_secret_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
-    let secrets = secrets_in_text(text).into_iter();
-    let masks = secrets.filter(|found| found.word.text == SECRET_MASK);
-    let values = masks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
+impl SecretValue {
+    fn is_masked(&self) -> bool {
+        self.word.text == SECRET_MASK || self.leaf.kind.is_url() && is_masked_url(&self.word.text)
+    }
+
+    /// A well-formed value in place of this masked one.
+    fn dummy(&self) -> String {
+        match self.word.text.as_str() {
+            SECRET_MASK if self.leaf.kind.is_url() => "https://hidden.invalid".to_owned(),
+            SECRET_MASK => dummy_secret(self.leaf),
+            url => url.replacen(SECRET_MASK, "hidden", 1),
+        }
+    }
+}
+
+/// Replaces each mask in `text` with the result of `value`, which also gets all secrets of the text.
+fn replace_secret_masks(
+    text: &str,
+    value: impl Fn(&SecretValue, &[SecretValue]) -> Option<String>,
+) -> String {
+    let secrets = secrets_in_text(text);
+    let masks = secrets.iter().filter(|found| found.is_masked());
+    let values = masks.filter_map(|found| Some((found.word.at?.line, value(found, &secrets)?)));
     let values: BTreeMap<_, _> = values.collect();
     replace_last_token_of_lines(text, |line, _| values.get(&line).cloned())
 }
 
 /// On each line for which `value` returns a replacement, substitutes it for the last word and anything after it.
+/// A URL keeps its quotes and its comment.
 fn replace_last_token_of_lines(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split_tokens(line).ok()?.pop()?))) {
+            Some((value, (old, _))) if old.contains("://") && line.contains(&old) => {
+                let is_quoted = line.contains(&format!("\"{old}\""));
+                let value = if is_quoted { value } else { quote(&value) };
+                out.push_str(&line.replacen(&old, &value, 1));
+            }
             Some((value, (_, column))) => {
                 out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
                 out.push_str(&quote(&value));
@@ -198,7 +245,7 @@ fn secrets_of(candidate: &Candidate) -> Vec<SecretValue> {
 fn collect_secrets(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<SecretValue>) {
     for item in block.branch.items {
         match *item {
-            Item::Leaf(leaf) if leaf.kind.is_secret() => {
+            Item::Leaf(leaf) if leaf.kind.is_secret() || leaf.kind.is_url() => {
                 found.extend(block.leaf_values(leaf).map(|word| SecretValue {
                     path: path(),
                     leaf_path: format!("{} {}", path(), leaf.name),

@@ -51,7 +51,7 @@ pub use dhcp_client::DhcpClient;
 pub(crate) use dns::name_and_parent_domains;
 pub use dns::{DnsDomain, DnsOverrides, DnsRecord};
 pub use firewall::{
-    AddressMatch, AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
+    AddressMatch, AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, Host,
     IcmpType, IpProtocol, Negatable, PortMatch, PortSet, RateLimitScope, ReachabilityAssertion,
     RuleAction,
 };

@@ -144,7 +144,7 @@ impl Block {
         };
         let path = format!("{} {}", self.path, leaf.name);
         Problem::error(word.at, path, fault.reason, fault.next_step)
-            .with_value(mask_if_secret(leaf, &word.text))
+            .with_value(&mask_if_secret(leaf, &word.text))
     }
 
     pub(crate) fn missing_leaf_problem(&self, leaf: &'static Leaf) -> Problem {
@@ -161,7 +161,7 @@ impl Block {
         next_step: impl Into<String>,
     ) -> Problem {
         let word = self.first_value(leaf);
-        let typed = word.map(|word| excerpt(mask_if_secret(leaf, &word.text)).into_owned());
+        let typed = word.map(|word| excerpt(&mask_if_secret(leaf, &word.text)).into_owned());
         Problem {
             severity: Severity::Error,
             at: word.map_or(self.at, |word| word.at),

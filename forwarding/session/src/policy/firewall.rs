@@ -200,6 +200,7 @@ mod tests {
                     ingress: Giid(1),
                     egress: None,
                     tenant: None,
+                    facts: crate::policy::FlowFacts::default(),
                     key: FlowKey {
                         src: endpoint(),
                         dst: endpoint(),

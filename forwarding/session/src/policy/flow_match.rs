@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use types::{FlowKey, Giid, Name};
 
+use super::dynamic::{DynamicAddresses, FlowFacts};
 use super::ranges::{RangeSet, address_key, transport_key};
 use super::tenants::is_self_or_ancestor;
 
@@ -21,6 +22,8 @@ pub struct Flow<'a> {
     pub tenant: Option<&'a Name>,
     /// The flow key that rules match: the original source, and the destination after translation.
     pub key: FlowKey,
+    /// The flow's MAC addresses, and whether it is new.
+    pub facts: FlowFacts,
 }
 
 /// A firewall rule's condition on one field of a flow. Its sets are shared, so that a large one is stored once.
@@ -51,6 +54,8 @@ pub struct FlowMatch {
     pub transport: FieldCondition,
     /// The condition on the source port. If it is set, `transport` must be limited to TCP and UDP.
     pub source_port: FieldCondition,
+    /// What extends `source` and `destination`, if they name a host or a missing list.
+    pub dynamic: Option<Box<DynamicAddresses>>,
 }
 
 /// The number that represents an interface, or its absence, in a [`RangeSet`].
@@ -105,8 +110,13 @@ impl FlowMatch {
     pub(super) fn matches_except_ports(&self, flow: &Flow<'_>) -> bool {
         self.matches_sender(flow.ingress, flow.tenant)
             && self.egress.matches(interface_key(flow.egress))
-            && self.source.matches(address_key(flow.key.src.ip))
-            && self.destination.matches(address_key(flow.key.dst.ip))
+            && match &self.dynamic {
+                Some(dynamic) => dynamic.matches(self, flow),
+                None => {
+                    self.source.matches(address_key(flow.key.src.ip))
+                        && self.destination.matches(address_key(flow.key.dst.ip))
+                }
+            }
     }
 
     /// Whether the ingress interface and the tenant meet their conditions.

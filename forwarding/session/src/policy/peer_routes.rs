@@ -9,6 +9,7 @@ use svr::PathPreference;
 use types::Name;
 
 use super::input::ServiceRouting;
+use super::ranges::{RangeSet, address_key};
 
 /// The peers that deliver a service, by destination, and their rank among the service's local routes.
 #[derive(Clone, Debug)]
@@ -18,6 +19,10 @@ pub struct PeerRoutes {
     pub(super) sla: Option<svr::Sla>,
     /// How the peers rank against the service's local routes.
     pub order: PeerAndLocalOrder,
+    /// The local networks that the service may deliver to; empty for all.
+    pub shared_networks: Vec<IpNet>,
+    /// The local networks that it never delivers to.
+    pub closed_networks: RangeSet,
 }
 
 /// The priorities that order a service's peers and its local routes. The lowest value wins.
@@ -61,7 +66,16 @@ impl PeerRoutes {
             by_prefix,
             sla: preference.sla,
             order,
+            shared_networks: Vec::new(),
+            closed_networks: RangeSet::default(),
         }
+    }
+
+    /// Whether the service may deliver to the local address `destination`.
+    pub fn shares(&self, destination: IpAddr) -> bool {
+        let shared = &self.shared_networks;
+        (shared.is_empty() || shared.iter().any(|it| it.contains(&destination)))
+            && !self.closed_networks.contains(address_key(destination))
     }
 
     /// The length of the longest prefix that contains `destination`, and the routing to the peers that have it.

@@ -43,13 +43,11 @@ impl RuleIndex {
         let (mut blocks, mut pending) = (Vec::new(), Vec::new());
         let (mut first_rule, mut ranges) = (0, 0);
         for rule in rules {
-            let sets = [
-                &rule.ingress,
-                &rule.source,
-                &rule.destination,
-                &rule.transport,
-            ]
-            .map(superset_of_matching_values);
+            let any = FieldCondition::default();
+            let fixed = (&rule.source, &rule.destination);
+            let (source, destination) = rule.dynamic.as_ref().map_or(fixed, |_| (&any, &any));
+            let sets = [&rule.ingress, source, destination, &rule.transport]
+                .map(superset_of_matching_values);
             ranges += sets.iter().map(|it| it.ranges().len()).max().unwrap_or(0);
             pending.push(sets);
             if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_BITMAP_WORDS_PER_FIELD {

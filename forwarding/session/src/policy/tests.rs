@@ -399,6 +399,7 @@ fn classify_and_authorize<'a>(
         egress: None,
         tenant: selection.tenant,
         key: *key,
+        facts: FlowFacts::default(),
     };
     Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
 }

@@ -245,6 +245,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
         }
+        if !metadata.is_out_of_band()
+            && self.await_destination_host((packet, &from, &context), &delivery)?
+        {
+            return Ok(None);
+        }
         if self.state.is_overloaded && !metadata.is_out_of_band() {
             self.queue_first_packet_under_overload(packet, &metadata.key, verdict.tenant)?;
             return Ok(None);

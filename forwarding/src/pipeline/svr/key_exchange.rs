@@ -320,6 +320,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let sender = self.key_pair_peer(datagram.header.sender);
         let sender = sender.filter(|_| datagram.header.receiver == own_name);
         let (peer, keys) = sender.ok_or(DropReason::UnknownPeer)?;
+        let trusted = env.topology.plan.svr_peers.trust.peers.get(peer);
+        let expiry = trusted.and_then(|it| it.invitation_expires_unix_s);
+        if expiry.is_some_and(|it| it <= env.unix_ms / 1_000)
+            && env
+                .shared
+                .svr_keys
+                .status(peer, env.now)
+                .last_handshake
+                .is_none()
+        {
+            return Err(REFUSED);
+        }
         let Some(message) = VerifiedMessage::verify(&datagram, keys) else {
             if self.may_react_to_unknown_key(peer, key.src.ip) {
                 let store = &env.shared.svr_keys;

@@ -94,6 +94,20 @@ fn routers_that_initiate_at_once_agree_on_keys_for_all_paths() {
 }
 
 #[test]
+fn expired_invitation_gets_no_first_handshake() {
+    for (expiry, connects) in [(0, false), (99_999_999_999, true)] {
+        let mut world = TestNetwork::new(sites_with_key_pairs());
+        world.sites.hub_trust.invitation_expires_unix_s = Some(expiry);
+        world.replace_branch("branch", 1);
+        world.restart_hub();
+        world.run_for_ms(6_000);
+        for (router, peer) in [(&world.hub, "branch"), (&world.branch, "hub")] {
+            assert_eq!(key_status(router, peer).last_handshake.is_some(), connects);
+        }
+    }
+}
+
+#[test]
 fn keys_change_every_two_minutes_without_loss_and_old_ones_are_forgotten() {
     let mut network = network_with_slow_hellos(false);
     let first = key_status(&network.world.hub, "branch").last_handshake;

@@ -38,6 +38,7 @@ pub(super) struct TrustSettings {
     pub own_key: u8,
     /// The peer's public keys; empty for the shared key.
     pub peer_keys: Vec<u8>,
+    pub invitation_expires_unix_s: Option<u64>,
     pub tenants: Vec<&'static str>,
     pub prefixes: Vec<&'static str>,
     /// Further peers with their keys. They have no path.
@@ -67,6 +68,7 @@ impl TrustSettings {
             ..TrustedPeer::default()
         };
         let peer = TrustedPeer {
+            invitation_expires_unix_s: self.invitation_expires_unix_s,
             tenants: self.tenants.iter().copied().map(Name::from).collect(),
             prefixes: self.prefixes.iter().map(|it| it.parse().unwrap()).collect(),
             ..with_keys(&self.peer_keys)

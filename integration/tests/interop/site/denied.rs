@@ -25,6 +25,8 @@ use crate::gateway::run_on_host;
 const DISCARD_PORT: u16 = 9;
 /// The destination port on the Internet host of traffic that a firewall rule denies. No allowed traffic uses it.
 const CHARGEN_PORT: u16 = 19;
+/// The destination port that a firewall rule denies to one named host.
+const DAYTIME_PORT: u16 = 13;
 const SEND_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Senders of traffic that the policy denies, and the sockets that detect its arrival. Dropping it stops the senders.
@@ -173,6 +175,10 @@ impl DeniedTraffic {
             .chain([INTERNET_HOST.into(), INTERNET_HOST_V6.into()])
         {
             self.spawn_sender(static_host, (address, CHARGEN_PORT).into())?;
+        }
+        self.add_leak_detector_sockets(internet, DAYTIME_PORT)?;
+        for address in [IpAddr::from(INTERNET_HOST), INTERNET_HOST_V6.into()] {
+            self.spawn_sender(static_host, (address, DAYTIME_PORT).into())?;
         }
         for node in [2, 3] {
             self.spawn_sender(static_host, (lan.address(node), SSH_PORT).into())?;

@@ -40,6 +40,8 @@ use crate::gateway::run_on_host;
 pub(crate) const HOST_DEVICE: &str = "eth0";
 /// The host number of the statically addressed host on each LAN.
 pub(super) const STATIC_HOST_NUMBER: u8 = 80;
+/// The MAC address of `host desk` in `extended.conf`.
+const STATIC_HOST_MAC: MacAddr = MacAddr([2, 3, 0, 0, 0x0d, 0]);
 pub(super) const INTERNET_BRIDGE_NAME: &str = "backbone";
 
 pub(super) struct Topology {
@@ -228,6 +230,13 @@ impl LanHosts {
             });
         let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
         let static_host = host("desk")?;
+        if layout.uses_extended_config_file() {
+            static_host.apply(&[
+                NetChange::Down(HOST_DEVICE),
+                NetChange::Mac(HOST_DEVICE, STATIC_HOST_MAC),
+                NetChange::Up(HOST_DEVICE),
+            ])?;
+        }
         static_host.set_sysctl(&format!("ipv6.conf.{HOST_DEVICE}.accept_ra"), "1")?;
         if layout.is_broadband() {
             // Linux accepts a fixed interface ID only on a device that solicits routers.

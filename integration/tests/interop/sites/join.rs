@@ -1,7 +1,7 @@
 //! Routers from `tandem setup` become a hub and its branches with `tandem peer`.
 
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use super::network::Network;
 use super::plaintext::UplinkCapture;
 use super::router::Router;
 use super::traffic::Traffic;
-use crate::site::tandem_command;
+use crate::gateway::run_on_host;
+use crate::site::{HOST_DEVICE, tandem_command};
 
 pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
     sandbox: &Sandbox,
@@ -98,6 +99,54 @@ fn check_removal_of_last_peer(second: &Router) -> Result<()> {
     second
         .run_cli("configure compare 1")?
         .expect_success(": 0 changes")
+}
+
+pub(super) fn invitation_shares_no_later_network_and_its_use_is_recorded(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const LATER_HOST: Ipv4Addr = Ipv4Addr::new(198, 19, 250, 10);
+    let spec = SitesSpec {
+        impairment: Impairment::default(),
+        ..SitesSpec::hub_with_two_branches(HubForm::SingleNode, RecoveryMode::PacketBased, 0)
+    };
+    let directory = sandbox.directory();
+    let network = Network::build(&spec, directory)?;
+    let hub = start_hub(&network, directory)?;
+    let branch = start_branch(&network, *spec.lines.first().context("no line")?, directory)?;
+    invite_and_join(&hub, (&branch, FIRST_BRANCH), directory)?;
+    check_datagrams_arrive(&network, FIRST_BRANCH, HUB)?;
+
+    // The hub records the use of an invitation at once if it is about to expire.
+    ensure!(running_config(&hub)?.contains("invitation-expires"));
+    hub.commit_setting("router pair peer b1 invitation-expires 1")?;
+    wait::until_true("the expiry to be deleted", || {
+        Ok(!running_config(&hub)?.contains("invitation-expires"))
+    })?;
+
+    hub.commit_setting("network-interface lan address 198.19.250.1 prefix-length 24")?;
+    let (hub_host, branch_host) = (network.lan_host(HUB)?, network.lan_host(FIRST_BRANCH)?);
+    run_on_host(
+        hub_host,
+        &format!("ip address add {LATER_HOST}/24 dev {HOST_DEVICE}"),
+    )?;
+    let later = sockets::bind_udp(hub_host, LATER_HOST.into())?;
+    let remote = sockets::bind_udp(branch_host, host_addresses(FIRST_BRANCH)[0])?;
+    let directions = [(&remote, &later), (&later, &remote)];
+    for (from, to) in directions {
+        from.send_to(b"hello", to.local_addr()?)?;
+        sockets::expect_no_datagram(to, Duration::from_millis(500))?;
+    }
+    check_datagrams_arrive(&network, FIRST_BRANCH, HUB)?;
+
+    hub.commit_setting("router pair service-route sites shared-network 198.19.250.0/24")?;
+    for (from, to) in directions {
+        to.set_read_timeout(Some(Duration::from_millis(500)))?;
+        wait::until("a datagram of the shared network", || {
+            from.send_to(b"hello", to.local_addr()?)?;
+            sockets::receive_datagram(to).map(Some)
+        })?;
+    }
+    Ok(())
 }
 
 /// The output of `tandem setup` for `site`, with an IPv6 address on the LAN.

@@ -192,6 +192,12 @@ impl Router {
         Ok(command.output()?.into())
     }
 
+    /// Commits one setting, which must be accepted.
+    pub(super) fn commit_setting(&self, setting: &str) -> Result<()> {
+        let output = self.run_shell(&format!("set {setting}"))?;
+        output.expect_success("is committed")
+    }
+
     fn api_socket(&self) -> PathBuf {
         self.home.join("tandem.sock")
     }

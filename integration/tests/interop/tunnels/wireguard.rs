@@ -30,7 +30,10 @@ use self::faults::{
     wireguard_daemon_and_links_are_repaired, wireguard_missing_program_makes_a_node_unready,
     wireguard_shows_why_a_peer_is_down, wireguard_works_without_bpf,
 };
-use self::users::wireguard_added_user_reaches_the_lan_but_not_the_node;
+use self::users::{
+    wireguard_added_user_reaches_the_lan_but_not_the_node,
+    wireguard_user_is_confined_to_the_named_networks,
+};
 use super::topology::{ECHO_PORT, Remote, Site, check_transfer};
 
 pub(crate) const CASES: &[Case] = &[
@@ -49,6 +52,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(wireguard_works_without_bpf).mark_as_slow(),
     case!(wireguard_survives_a_node_failure),
     case!(wireguard_added_user_reaches_the_lan_but_not_the_node),
+    case!(wireguard_user_is_confined_to_the_named_networks),
 ];
 
 const TUNNEL: &str = "router pair tunnel vpn";

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
+use forwarding::NeighborMap;
 use forwarding::analysis::{SessionDisruption, predict_session_disruption};
 
 use crate::status::NodeView;
@@ -29,10 +30,14 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
         return Vec::new();
     };
     let (mut checked, mut counts) = (0_u64, BTreeMap::<_, u64>::new());
+    let neighbors = ctx.data_plane.status().neighbors().into_iter();
+    let neighbors = NeighborMap::new(neighbors, &NeighborMap::default());
     let scan = ctx.data_plane.sessions().list(|row| {
         if row.record.peering.is_none() {
             checked += 1;
-            if let Some(effect) = predict_session_disruption(&topology, &routing, &row.record) {
+            if let Some(effect) =
+                predict_session_disruption(&topology, &routing, &neighbors, &row.record)
+            {
                 *counts.entry(effect).or_default() += 1;
             }
         }

@@ -76,7 +76,9 @@ impl Site<'_> {
         reply.notes.push(format!(
             "The tunnel {name} is new, with the subnet {subnet} and UDP port {port}."
         ));
-        self.add_rule_edits(candidate, request, networks, reply);
+        if request.networks.is_empty() {
+            self.add_rule_edits(candidate, request, networks, reply);
+        }
         Ok(())
     }
 

@@ -1,13 +1,11 @@
 //! Edits a candidate by configuration paths below `authority`. An edit that is already in place changes nothing.
 
 use config::edit::{Edit, Path};
+use config::invitation::CREATED_ENTRY_DESCRIPTION;
 use config::schema::{Branch, DESCRIPTION, Leaf};
 use config::{Candidate, quote};
 
 use crate::failure::Failure;
-
-/// The description of the entries that `tandem peer` creates and may therefore delete.
-const CREATED_ENTRY_DESCRIPTION: &str = "Created by tandem peer";
 
 /// A candidate configuration that is being edited.
 pub(super) struct Editor(pub(super) Candidate);

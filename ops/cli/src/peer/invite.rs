@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::invitation::{BranchKey, Invitation, InvitedBranch, InvitingHub};
 use config::key_pair::{PrivateKey, PublicKey};
-use config::schema::peer_keys::{PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT};
+use config::schema::peer_keys::{INVITATION_EXPIRES, PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT};
 use config::valid::{AccessSource, Peer, Permission};
 use ipnet::IpNet;
 use types::Name;
@@ -13,7 +13,7 @@ use super::editor::Editor;
 use super::prefixes::{default_ranges, is_private, is_within, outermost, overlaps};
 use super::service::{
     SERVICE_PATH, ServiceScope, admit, delete_unused_tenants, precedence_notes,
-    route_service_to_peer, set_adjacencies, set_service_addresses,
+    route_service_to_peer, set_adjacencies, set_service_addresses, share_networks,
 };
 use super::site::{Site, SiteInterface, inner_uplink_notes};
 use super::{PeerChange, comma_list, sorted_set};
@@ -25,6 +25,8 @@ const SETUP_ROUTER_NAME: &str = "pair";
 const SETUP_TENANT_NAME: &str = "lan";
 /// The start of the peering-name that a hub gets in place of [`SETUP_ROUTER_NAME`]. Its address follows.
 const GENERATED_HUB_NAME_PREFIX: &str = "hub-";
+/// How long the key in a token is good for a first contact.
+const INVITATION_DAYS: u64 = 7;
 
 pub(super) fn invite_branch(site: &Site, args: &InvitePeerArgs) -> Result<PeerChange, Failure> {
     let editor = &mut Editor(site.candidate.clone());
@@ -42,11 +44,14 @@ pub(super) fn invite_branch(site: &Site, args: &InvitePeerArgs) -> Result<PeerCh
         name: set_hub_name(editor, site, &addresses)?,
         public_key: set_hub_key(editor, site)?,
         addresses,
-        prefixes: outermost(shared.flat_map(SiteInterface::subnets)),
+        prefixes: outermost(shared.clone().flat_map(SiteInterface::subnets)),
     };
     check_hub_is_not_the_branch(&hub, &branch)?;
     route_service_to_peer(editor, site, &branch.name)?;
+    let routed = shared.flat_map(|it| &it.routed_prefixes);
+    share_networks(editor, site, hub.prefixes.iter().chain(routed))?;
     set_branch_identity(editor, site, &branch)?;
+    set_expiry(editor, site, args, (&branch, former))?;
     set_learning_adjacencies(editor, site, &branch.name, (&uplinks, &hub.addresses))?;
     set_access(editor, &hub_tenants, &branch, former)?;
     let scope = service_scope(site, args, (&hub, &hub_tenants), &branch);
@@ -259,6 +264,27 @@ fn set_branch_identity(
     editor.replace_values(&path, &PEER_PREFIX, &branch.prefixes)
 }
 
+/// Limits the time for the first contact with a key that a token carries. A repeated invitation renews an expired one.
+fn set_expiry(
+    editor: &mut Editor,
+    site: &Site,
+    args: &InvitePeerArgs,
+    (branch, former): (&InvitedBranch, Option<&Peer>),
+) -> Result<(), Failure> {
+    let path = format!("{} peer {}", site.router_path(), branch.name);
+    let expiry = former.and_then(|it| it.invitation_expires_unix_s);
+    if args.public_key.is_some() {
+        editor.unset(&path, &INVITATION_EXPIRES)
+    } else if matches!(branch.key, BranchKey::Generated(_))
+        || expiry.is_some_and(|it| it <= site.unix_s)
+    {
+        let expiry = site.unix_s + INVITATION_DAYS * 86_400;
+        editor.replace_values(&path, &INVITATION_EXPIRES, &[expiry])
+    } else {
+        Ok(())
+    }
+}
+
 /// Lets `uplinks` learn the branch's address, in each family of the hub's `addresses`.
 fn set_learning_adjacencies(
     editor: &mut Editor,
@@ -408,8 +434,10 @@ fn leased_address_notes(uplinks: &[&SiteInterface], addresses: &[IpAddr]) -> Vec
 
 fn next_step(Invitation { hub, branch, .. }: &Invitation, args: &InvitePeerArgs) -> String {
     let (name, key) = (&branch.name, branch.key.public_key());
-    let secrecy = match branch.key {
-        BranchKey::Generated(_) => "The token is a secret, and cannot be shown again.",
+    let secrecy: &str = match branch.key {
+        BranchKey::Generated(_) => &format!(
+            "The token is a secret, and cannot be shown again. It expires unless the branch connects within {INVITATION_DAYS} days."
+        ),
         BranchKey::Existing(_) if args.public_key.is_some() => "The token has no secret.",
         BranchKey::Existing(_) => {
             "The token has no secret. If the branch never got its key, repeat the command with --new-key."

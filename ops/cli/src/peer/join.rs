@@ -11,6 +11,7 @@ use super::prefixes::{is_within, overlaps};
 use super::service::{
     SERVICE_PATH, ServiceScope, delete_marked_access_policies, delete_unused_tenants,
     precedence_notes, route_service_to_peer, set_adjacencies, set_service_addresses,
+    share_networks,
 };
 use super::site::{Site, SiteInterface, inner_uplink_notes};
 use super::{PeerChange, comma_list, sorted_set};
@@ -30,6 +31,7 @@ pub(super) fn join_hub(
     set_branch_name(editor, site, invitation)?;
     set_branch_key(editor, site, invitation)?;
     route_service_to_peer(editor, site, &hub.name)?;
+    share_networks(editor, site, &branch.prefixes)?;
     let uplinks = site.uplinks(uplinks)?;
     if set_adjacencies(editor, site, &hub.name, (&uplinks, &hub.addresses))? == 0 {
         return Err(Failure::command(format!(

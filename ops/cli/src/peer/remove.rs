@@ -4,7 +4,7 @@
 use config::schema::authority::{ACCESS_POLICY, SERVICE_POLICY_REF};
 use config::schema::interface::NEIGHBORHOOD;
 use config::schema::peer::{ADJACENCY, INTERFACE_SECURITY_POLICY, NAME_KNOWN_TO_PEERS};
-use config::schema::peer_keys::PRIVATE_KEY;
+use config::schema::peer_keys::{PRIVATE_KEY, SHARED_NETWORK};
 use types::Name;
 
 use super::editor::Editor;
@@ -63,6 +63,7 @@ pub(super) fn remove_peer(site: &Site, name: &Name) -> Result<PeerChange, Failur
 
 /// Disables the service and deletes its route and policies, as far as `tandem peer` has created them.
 fn retire_service(editor: &mut Editor, site: &Site) -> Result<(), Failure> {
+    editor.unset(&route_path(site), &SHARED_NETWORK)?;
     editor.delete_if_marked_and_unused(&route_path(site))?;
     if editor.is_marked(SERVICE_PATH)? {
         editor.set(&format!("{SERVICE_PATH} enabled false"))?;

@@ -80,6 +80,17 @@ pub(super) fn route_service_to_peer(
     editor.set(&format!("{route} peer {peer}"))
 }
 
+/// Adds `networks` to the local ones that the service's route shares.
+pub(super) fn share_networks<'a>(
+    editor: &mut Editor,
+    site: &Site,
+    networks: impl IntoIterator<Item = &'a IpNet>,
+) -> Result<(), Failure> {
+    let route = route_path(site);
+    let mut networks = networks.into_iter();
+    networks.try_for_each(|it| editor.set(&format!("{route} shared-network {it}")))
+}
+
 /// Sets the service's addresses and returns them.
 ///
 /// They omit the unshared networks and the addresses of other services, so that the sites gain no access to those, and

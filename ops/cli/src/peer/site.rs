@@ -28,6 +28,8 @@ pub(super) struct Site {
     pub(super) public_key: Option<PublicKey>,
     /// The network-interfaces of both nodes, except those that `mirror` copies.
     pub(super) interfaces: Vec<SiteInterface>,
+    /// The router's Unix time in seconds.
+    pub(super) unix_s: u64,
 }
 
 /// A network-interface of one node.
@@ -87,6 +89,7 @@ impl Site {
         router: &str,
         public_key: Option<PublicKey>,
         leases: &[(Name, IpNet)],
+        unix_s: u64,
     ) -> Result<Self, Failure> {
         let unreadable = || {
             Failure::command("cannot read the node's configuration: use the same build as the node")
@@ -128,6 +131,7 @@ impl Site {
             router: router.clone(),
             public_key,
             interfaces,
+            unix_s,
         })
     }
 

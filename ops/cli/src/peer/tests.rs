@@ -26,6 +26,7 @@ struct CommandLine {
 struct TestRouter {
     text: String,
     leases: Vec<(types::Name, IpNet)>,
+    unix_s: u64,
     /// The notes of the latest command.
     notes: String,
 }
@@ -35,6 +36,7 @@ impl TestRouter {
         Self {
             text: config::render(&config::parse(text).unwrap()),
             leases: Vec::new(),
+            unix_s: 1_000,
             notes: String::new(),
         }
     }
@@ -98,7 +100,14 @@ impl TestRouter {
 
     fn site(&self) -> Site {
         let key = self.router().private_key.map(|it| it.public_key());
-        Site::read(&mask_secrets(&self.text), "pair", key, &self.leases).unwrap()
+        Site::read(
+            &mask_secrets(&self.text),
+            "pair",
+            key,
+            &self.leases,
+            self.unix_s,
+        )
+        .unwrap()
     }
 
     /// Runs a command and commits its change, which must be valid and add no warning. Returns the token, if any.
@@ -631,5 +640,37 @@ fn dual_stack_pppoe_routers_join_in_both_families_and_keep_their_passwords() {
             remotes
         );
         assert!(router.text.contains("swordfish"));
+    }
+}
+
+#[test]
+fn only_a_token_with_a_key_expires_and_a_repeated_invitation_renews_an_expired_one() {
+    const WEEK_S: u64 = 604_800;
+    let (mut hub, invite) = (TestRouter::hub(), "invite north --prefix 10.1.0.0/24");
+    for (now, expiry) in [
+        (1_000, 1_000),
+        (2_000, 1_000),
+        (WEEK_S + 1_000, WEEK_S + 1_000),
+    ] {
+        hub.unix_s = now;
+        hub.run(invite).unwrap();
+        let expires = hub.peer("north").invitation_expires_unix_s;
+        assert_eq!(expires, Some(expiry + WEEK_S));
+    }
+    let key = hub.peer("north").public_keys[0];
+    hub.run(&format!("{invite} --public-key {key}")).unwrap();
+    assert_eq!(hub.peer("north").invitation_expires_unix_s, None);
+}
+
+#[test]
+fn both_routers_list_the_networks_that_the_invitation_shares() {
+    let mut hub = TestRouter::hub().with_vlan("guest", "10.0.30.1");
+    let mut branch = TestRouter::branch(1);
+    let token = hub.run("invite north --prefix 10.1.0.0/24").unwrap();
+    branch.run(&format!("join {token}")).unwrap();
+    for (router, network) in [(hub, "10.0.0.0/24"), (branch, "10.1.0.0/24")] {
+        let mut routes = router.router().service_routes.into_iter();
+        let shared = routes.find_map(|it| it.options.shared_networks);
+        assert_eq!(shared, Some(vec![network.parse().unwrap()]));
     }
 }

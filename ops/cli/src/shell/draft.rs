@@ -60,7 +60,7 @@ impl ConfigDraft {
     ) -> Result<Vec<(config::edit::Path, &'static Leaf)>, Failure> {
         let changes = diff(&self.original, &self.candidate).into_iter();
         let mut typed: Vec<_> = changes.map(|it| it.edit).collect();
-        typed.retain(|edit| matches!(edit, Edit::Set(path, leaf, _) if leaf.kind.is_secret() && !self.original.values(path, leaf).is_empty()));
+        typed.retain(|edit| matches!(edit, Edit::Set(path, leaf, _) if (leaf.kind.is_secret() || leaf.kind.is_url()) && self.original.values(path, leaf).iter().any(|it| it.contains(SECRET_MASK))));
         if !typed.is_empty() {
             let request = CompareConfigRequest {
                 old: Some(self.base),

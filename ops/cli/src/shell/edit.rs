@@ -250,7 +250,7 @@ impl Shell {
             .map_err(command_error)?;
         let has_secrets = candidate
             .render_at(&found.path)
-            .is_ok_and(|it| it.contains(config::secrets::SECRET_MASK));
+            .is_ok_and(|it| it.contains(&format!(" {}", config::secrets::SECRET_MASK)));
         success_message(if has_secrets {
             "Secrets were not copied: set new ones.\n"
         } else {

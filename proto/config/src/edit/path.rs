@@ -102,7 +102,10 @@ impl PathError {
         let all = || known.join(", ");
         let reason = match words.get(index) {
             None => format!("something is missing here: {}", all()),
-            Some(word) => match (excerpt(word), closest_match(word, known.iter().copied())) {
+            Some(word) => match (
+                excerpt(&crate::secrets::mask_if_url(word)),
+                closest_match(word, known.iter().copied()),
+            ) {
                 (word, Some(near)) => format!("'{word}' is not known here; did you mean {near}?"),
                 (_, None) if known.is_empty() => "nothing can follow here".to_owned(),
                 (word, None) => format!("'{word}' is not known here; these are: {}", all()),

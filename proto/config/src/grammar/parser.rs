@@ -249,7 +249,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     ) {
         if let AddValueOutcome::Conflict(first) = block.add_value(leaf, value) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
-            let first = excerpt(mask_if_secret(leaf, &first.text));
+            let first = excerpt(&mask_if_secret(leaf, &first.text)).into_owned();
             let reason = format!("it is already {first}{place}, and takes one value");
             let path = join_path(&block.path, leaf.name);
             let typed = mask_secret_token(leaf, typed);
@@ -348,7 +348,7 @@ fn starts_with_config_keyword(line: &Line<'_>) -> bool {
 
 fn mask_secret_token(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
     Token {
-        text: mask_if_secret(leaf, &token.text).to_owned().into(),
+        text: mask_if_secret(leaf, &token.text).into_owned().into(),
         at: token.at,
     }
 }

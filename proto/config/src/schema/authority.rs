@@ -257,6 +257,7 @@ pub static AUTHORITY: Branch = Branch::container(
         Item::Branch(&SESSION_TYPE),
         Item::Branch(&SERVICE),
         Item::Branch(&SERVICE_POLICY),
+        Item::Branch(&super::host::HOST),
         Item::Branch(&firewall::ADDRESS_SET),
         Item::Branch(&firewall::PORT_SET),
         Item::Branch(&firewall::FIREWALL),

@@ -237,6 +237,11 @@ impl Kind {
         }
     }
 
+    /// Whether values of this type are URLs, of which only the scheme, host and port are displayed.
+    pub const fn is_url(&self) -> bool {
+        matches!(self, Self::Url | Self::UrlWithQuery)
+    }
+
     /// Whether values of this type are secrets, which are never displayed.
     pub const fn is_secret(&self) -> bool {
         matches!(

@@ -40,6 +40,24 @@ pub static PEER_PREFIX: Leaf = Leaf::new_affecting_sessions(
 .with_multiple_values()
 .min_cluster_version(ClusterVersion::V17);
 
+/// The time until which a peer must have made its first contact.
+pub static INVITATION_EXPIRES: Leaf = Leaf::new(
+    "invitation-expires",
+    Kind::number(0, 99_999_999_999),
+    "The Unix time after which the peer's first handshake is refused. The router deletes this line a minute after that handshake.",
+)
+.unit("s")
+.min_cluster_version(ClusterVersion::V18);
+
+/// The local networks that a service-route delivers to, and that may use it.
+pub static SHARED_NETWORK: Leaf = Leaf::new_affecting_sessions(
+    "shared-network",
+    Kind::Prefix,
+    "A local network that is shared with the route's peers. With any, the service delivers to no other local network.",
+)
+.with_multiple_values()
+.min_cluster_version(ClusterVersion::V18);
+
 /// A peer router's public keys and permissions.
 pub static PEER: Branch = Branch::list(
     "peer",
@@ -47,6 +65,7 @@ pub static PEER: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PEER_PUBLIC_KEY),
+        Item::Leaf(&INVITATION_EXPIRES),
         Item::Leaf(&PEER_TENANT),
         Item::Leaf(&PEER_PREFIX),
     ],

@@ -295,6 +295,7 @@ pub static SERVICE_ROUTE: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
+        Item::Leaf(&super::peer_keys::SHARED_NETWORK),
         Item::Leaf(&super::nat::DNAT_ADDRESS),
         Item::Leaf(&super::nat::DNAT_PORT),
         Item::Leaf(&super::service_path::ROUTE_PRIORITY),

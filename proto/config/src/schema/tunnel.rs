@@ -134,6 +134,24 @@ pub static ALLOWED_IP: Leaf = Leaf::new_affecting_sessions(
 )
 .with_at_least_one_value();
 
+/// The networks to which a WireGuard peer is confined.
+pub static ALLOWED_NETWORK: Leaf = Leaf::new_affecting_sessions(
+    "allowed-network",
+    Kind::Prefix,
+    "A network that the peer may reach. With this or allowed-uplink, no firewall rule or service lets it reach anything else.",
+)
+.with_multiple_values()
+.min_cluster_version(ClusterVersion::V18);
+
+/// The interfaces through which a confined WireGuard peer may reach any address.
+pub static ALLOWED_UPLINK: Leaf = Leaf::new_affecting_sessions(
+    "allowed-uplink",
+    Kind::Reference("network-interface"),
+    "An interface through which the peer may reach any address, besides its allowed-network.",
+)
+.with_multiple_values()
+.min_cluster_version(ClusterVersion::V18);
+
 /// Where the router contacts a WireGuard peer.
 pub static ENDPOINT: Leaf = Leaf::new_affecting_sessions(
     "endpoint",
@@ -164,6 +182,8 @@ pub static WIREGUARD_PEER: Branch = Branch::list(
         Item::Leaf(&WIREGUARD_PUBLIC_KEY),
         Item::Leaf(&WIREGUARD_PRE_SHARED_KEY),
         Item::Leaf(&ALLOWED_IP),
+        Item::Leaf(&ALLOWED_NETWORK),
+        Item::Leaf(&ALLOWED_UPLINK),
         Item::Leaf(&ENDPOINT),
         Item::Leaf(&ENDPOINT_PORT),
         Item::Leaf(&PERSISTENT_KEEPALIVE),

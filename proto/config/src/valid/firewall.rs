@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::{Name, Protocol};
+use types::{MacAddr, Name, Protocol};
 
 use super::PortRange;
 
@@ -21,6 +21,20 @@ pub struct Firewall {
     pub address_sets: Vec<AddressSet>,
     /// Named sets of ports. Their references have no cycle.
     pub port_sets: Vec<PortSet>,
+    /// The named hosts. No address-set has one of their names.
+    pub hosts: Vec<Host>,
+}
+
+/// A machine that conditions name by its MAC addresses.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Host {
+    /// The host's name.
+    pub name: Name,
+    /// The host's MAC addresses; at least one.
+    pub macs: Vec<MacAddr>,
+    /// The address that the DHCP server reserves for the first of `macs`.
+    pub reservation: Option<IpAddr>,
 }
 
 /// A numbered firewall rule, with its conditions and action.
@@ -129,7 +143,7 @@ pub enum AddressMatch {
     Prefix(IpNet),
     /// An inclusive range of addresses within one family.
     Range(IpAddr, IpAddr),
-    /// The members of the address-set with this name.
+    /// The members of the address-set with this name, or the host with it.
     Set(Name),
     /// The subnets of a network-interface, or one host in them.
     Subnets(super::SubnetReference),

@@ -14,6 +14,8 @@ pub struct Peer {
     pub name: Name,
     /// The keys with which it may authenticate; empty if it uses a shared key.
     pub public_keys: Vec<PublicKey>,
+    /// The Unix time in seconds after which its first handshake is refused; `None` once it has made one.
+    pub invitation_expires_unix_s: Option<u64>,
     /// The tenants that its sessions may have; empty for any.
     pub tenants: Vec<Name>,
     /// The prefixes behind it; empty for any address.

@@ -27,6 +27,9 @@ pub struct ServiceRouteOptions {
     pub is_direct: bool,
     /// If set, translated sessions leave the route once a preferred path has been up for this long.
     pub failback_delay: Option<Duration>,
+    /// The local networks that the route shares with its peers; `None` for all. An empty list stands for the networks of
+    /// the tenants that the service admits.
+    pub shared_networks: Option<Vec<ipnet::IpNet>>,
     /// The route's reachability probes, if they are enabled.
     pub reachability: Option<ReachabilityDetection>,
 }

@@ -154,12 +154,23 @@ pub struct WireGuardPeer {
     pub pre_shared_key: Option<PrivateKey>,
     /// The addresses that the peer may send from, and that select it as a destination.
     pub allowed_ips: Vec<IpNet>,
+    /// The networks that the peer may reach, if it [is confined](Self::is_confined).
+    pub allowed_networks: Vec<IpNet>,
+    /// The interfaces through which the peer may reach any address, if it is confined.
+    pub allowed_uplinks: Vec<Name>,
     /// Where the router first contacts the peer. Without it, the peer must connect first.
     pub endpoint: Option<TunnelHost>,
     /// The UDP port of `endpoint`.
     pub endpoint_port: u16,
     /// The interval of keepalive packets, if the router sends any. A peer with an `endpoint` has one by default.
     pub persistent_keepalive: Option<Duration>,
+}
+
+impl WireGuardPeer {
+    /// Whether the peer reaches only its `allowed_networks` and `allowed_uplinks`.
+    pub const fn is_confined(&self) -> bool {
+        !self.allowed_networks.is_empty() || !self.allowed_uplinks.is_empty()
+    }
 }
 
 /// The settings of a route-based IKEv2 tunnel.

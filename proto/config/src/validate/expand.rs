@@ -26,6 +26,9 @@ type CounterpartInterfaceMap = HashMap<Vec<LocatedText>, Vec<LocatedText>>;
 /// Returns a copy of `config` with all derived settings added.
 pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> Block {
     let mut config = config.clone();
+    for authority in config.child_blocks_mut(&AUTHORITY) {
+        super::host::add_reservations(authority, findings);
+    }
     let authorities = config.child_blocks_mut(&AUTHORITY);
     for router in authorities.flat_map(|it| it.child_blocks_mut(&ROUTER)) {
         let is_mirrored = copy_settings_between_nodes(router, findings);

@@ -34,7 +34,7 @@ struct ReferenceableNames<'a> {
 }
 
 pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
-    let keys = |list| authority.blocks(list).map(Block::key).collect();
+    let keys = |list| -> BTreeSet<_> { authority.blocks(list).map(Block::key).collect() };
     // The view omits disabled devices, whose interfaces a rule may still name.
     let nodes = routers.iter().flat_map(|it| &it.nodes);
     let devices = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
@@ -44,7 +44,7 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
             .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
             .map(Block::key)
             .collect(),
-        address_sets: keys(&ADDRESS_SET),
+        address_sets: &keys(&ADDRESS_SET) | &keys(&crate::schema::host::HOST),
         port_sets: keys(&PORT_SET),
     };
     for set in authority.blocks(&ADDRESS_SET) {

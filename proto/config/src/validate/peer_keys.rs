@@ -13,8 +13,14 @@ use crate::findings::Findings;
 use crate::key_pair::{PrivateKey, PublicKey};
 use crate::problem::Problem;
 use crate::schema::authority::TENANT;
-use crate::schema::peer::{INTERFACE_SECURITY_POLICY, PEER_NAME, PRE_SHARED_KEY, SECURITY_POLICY};
-use crate::schema::peer_keys::{PEER, PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT, PRIVATE_KEY};
+use crate::schema::peer::{
+    INTERFACE_SECURITY_POLICY, PEER_NAME, PRE_SHARED_KEY, SECURITY_POLICY, SERVICE_ROUTE_PEER,
+};
+use crate::schema::peer_keys::{
+    INVITATION_EXPIRES, PEER, PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT, PRIVATE_KEY,
+    SHARED_NETWORK,
+};
+use crate::schema::router::{SERVICE_ROUTE, USE_LEARNED_ROUTES};
 use crate::valid::Peer;
 use crate::value::Value;
 
@@ -38,6 +44,7 @@ pub(super) fn build_peers(router: &Block) -> Result<Vec<Peer>, Problem> {
         Ok(Peer {
             name: peer.get(&PEER_NAME)?,
             public_keys: peer.get_all(&PEER_PUBLIC_KEY)?,
+            invitation_expires_unix_s: peer.find(&INVITATION_EXPIRES)?,
             tenants: peer.get_all(&PEER_TENANT)?,
             prefixes: peer.get_all(&PEER_PREFIX)?,
         })
@@ -45,6 +52,17 @@ pub(super) fn build_peers(router: &Block) -> Result<Vec<Peer>, Problem> {
 }
 
 pub(super) fn check_peer_keys(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+    for route in routers
+        .iter()
+        .flat_map(|it| it.block.blocks(&SERVICE_ROUTE))
+    {
+        let is_shared =
+            route.is_true(&USE_LEARNED_ROUTES) && route.block(&SERVICE_ROUTE_PEER).is_some();
+        if route.has(&SHARED_NETWORK) && !is_shared {
+            let reason = "it applies only to a route with a peer and use-learned-routes";
+            findings.error(route.leaf_problem(&SHARED_NETWORK, reason, "add both, or delete it"));
+        }
+    }
     for security in authority.blocks(&SECURITY_POLICY) {
         if security.block(&PRE_SHARED_KEY).is_none() {
             findings.require_cluster_version(ClusterVersion::V17, security, "no key");

@@ -72,6 +72,49 @@ pub(super) fn wireguard_added_user_reaches_the_lan_but_not_the_node(
     Ok(())
 }
 
+pub(super) fn wireguard_user_is_confined_to_the_named_networks(sandbox: &Sandbox) -> Result<()> {
+    let vpn = Vpn::start(sandbox)?;
+    let (site, pair) = (&vpn.site, &vpn.site.pair);
+    let network = format!("{CLIENT}/32");
+    let output = pair.run_cli(
+        site.active,
+        &["tunnel", "add-user", "vpn", "guest", "--network", &network],
+    )?;
+    output.expect_success("reach only")?;
+    let config = decode_qr_code(&output.text, pair.directory())?;
+    site.wait_for_peer("guest", "idle")?;
+    let guest = site.add_remote(1)?;
+    site.put_behind_nat(&guest)?;
+    let daemon = WireGuardGo::start(&guest.host, pair.directory(), &config)?;
+    check_transfer(&guest.host, site.client(), CLIENT.into())?;
+
+    let general = [
+        "firewall rule 1 ingress-interface vpn",
+        "firewall rule 1 action allow",
+    ];
+    pair.commit_settings(site.active, &general)?;
+    daemon.wg(&[
+        "set",
+        "wg0",
+        "peer",
+        &vpn.keys.public,
+        "allowed-ips",
+        "0.0.0.0/0,::/0",
+    ])?;
+    run_on_host(
+        &guest.host,
+        &format!("ip route replace {CLIENT_V6} dev wg0"),
+    )?;
+    let listener = bind_udp(site.client(), CLIENT_V6.into())?;
+    connect_udp(&guest.host, listener.local_addr()?)?.send(b"hello")?;
+    expect_no_datagram(&listener, Duration::from_secs(1))?;
+
+    let wider =
+        format!("router pair tunnel vpn wireguard peer guest allowed-network {CLIENT_V6}/128");
+    pair.commit_settings(site.active, &[&wider])?;
+    check_transfer(&guest.host, site.client(), CLIENT_V6.into())
+}
+
 fn check_node_is_unreachable(vpn: &Vpn, user: &Host) -> Result<()> {
     let (pair, side) = (&vpn.site.pair, vpn.site.active);
     let listener = bind_udp(pair.host(Member::Node(side)), Ipv6Addr::UNSPECIFIED.into())?;

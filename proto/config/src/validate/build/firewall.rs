@@ -34,6 +34,7 @@ pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
                 expectation: block.get(&ASSERTION_EXPECTATION)?,
             })
         })?,
+        hosts: crate::validate::host::build_hosts(authority)?,
         address_sets: authority.map_blocks(&ADDRESS_SET, build_address_set)?,
         port_sets: authority.map_blocks(&PORT_SET, |block| {
             Ok(PortSet {

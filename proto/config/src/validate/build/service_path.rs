@@ -2,8 +2,11 @@
 
 use super::authority::try_map_to_vec;
 use crate::candidate::Block;
+use crate::invitation::CREATED_ENTRY_DESCRIPTION;
 use crate::problem::Problem;
+use crate::schema::DESCRIPTION;
 use crate::schema::nat::{DNAT_ADDRESS, DNAT_PORT};
+use crate::schema::peer_keys::SHARED_NETWORK;
 use crate::schema::service_path::{self as schema, PROBING_ENABLED};
 use crate::valid::{ProbeProfile, ReachabilityDetection, ServiceRouteOptions};
 
@@ -15,7 +18,11 @@ pub(super) fn build_route_options(
     let detection = detection.filter(|it| it.is_true(&PROBING_ENABLED));
     let failback_delay = route.get_seconds(&schema::FAILBACK_DELAY)?;
     let dnat_host = route.subnet_references(&DNAT_ADDRESS).pop();
+    let mut descriptions = route.value_texts(&DESCRIPTION);
+    let is_invited = descriptions.any(|it| it == CREATED_ENTRY_DESCRIPTION);
     Ok(ServiceRouteOptions {
+        shared_networks: Some(route.get_all(&SHARED_NETWORK)?)
+            .filter(|it| is_invited || !it.is_empty()),
         dnat_address: match dnat_host {
             Some(_) => Some(std::net::Ipv6Addr::UNSPECIFIED.into()),
             None => route.find(&DNAT_ADDRESS)?,

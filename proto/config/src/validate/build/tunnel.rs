@@ -69,6 +69,8 @@ fn build_peer(block: &Block) -> Result<WireGuardPeer, Problem> {
         public_key: block.get(&schema::WIREGUARD_PUBLIC_KEY)?,
         pre_shared_key: block.find(&schema::WIREGUARD_PRE_SHARED_KEY)?,
         allowed_ips: block.get_all(&schema::ALLOWED_IP)?,
+        allowed_networks: block.get_all(&schema::ALLOWED_NETWORK)?,
+        allowed_uplinks: block.get_all(&schema::ALLOWED_UPLINK)?,
         endpoint: block.find(&schema::ENDPOINT)?,
         endpoint_port: block.get(&schema::ENDPOINT_PORT)?,
         persistent_keepalive: keepalive.filter(|it| *it > 0).map(Duration::from_secs),

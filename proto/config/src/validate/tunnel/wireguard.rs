@@ -9,11 +9,11 @@ use crate::findings::Findings;
 use crate::key_pair::{PrivateKey, PublicKey};
 use crate::schema::InvalidValue;
 use crate::schema::tunnel::{
-    ALLOWED_IP, ENDPOINT, ENDPOINT_PORT, IPSEC, LISTEN_PORT, MAX_WIREGUARD_PEERS,
+    ALLOWED_IP, ALLOWED_UPLINK, ENDPOINT, ENDPOINT_PORT, IPSEC, LISTEN_PORT, MAX_WIREGUARD_PEERS,
     ROUTE_ALLOWED_IPS, TUNNEL, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED,
     WIREGUARD_PRIVATE_KEY, WIREGUARD_PUBLIC_KEY,
 };
-use crate::validate::view::Router;
+use crate::validate::view::{Node, Router};
 use crate::value::Value as _;
 
 const IKE_PORTS: [u16; 2] = [500, 4_500];
@@ -80,6 +80,17 @@ fn check_peers(router: &Router<'_>, wireguard: &Block, findings: &mut Findings) 
                     "use other addresses, or give each of the two peers its own tunnel",
                 );
                 findings.error(peer.invalid_value_problem(&ALLOWED_IP, word, fault));
+            }
+        }
+        for word in peer.leaf_values(&ALLOWED_UPLINK) {
+            let mut names = router
+                .nodes
+                .iter()
+                .flat_map(Node::configured_interface_names);
+            if !names.any(|it| it == word.text) {
+                let reason = "there is no network-interface of this name";
+                let fault = InvalidValue::new(reason, "name an uplink");
+                findings.error(peer.invalid_value_problem(&ALLOWED_UPLINK, word, fault));
             }
         }
         if peer.has(&ENDPOINT_PORT) && !peer.has(&ENDPOINT) {
