@@ -144,6 +144,53 @@ def lost_reply(page):
     assert lab.get("a", "/config")["revision"] == revision + 1
 
 
+def append_to_text(lines):
+    shown = lab.get("a", "/config")
+    reply = lab.Rest("a")("PUT", "/config", {"text": shown["text"] + lines, "base": shown["revision"]})
+    assert reply.status == 200, reply.text
+    lab.until("both nodes", lambda: all(lab.get(it, "/ha")["config_revision"] == reply.json["revision"] for it in "ab"))
+
+
+def moved_rule(page):
+    """A rule keeps its comment when it and its neighbours get other numbers, and its move conflicts with its deletion."""
+    rule = "config authority firewall rule"
+    append_to_text("".join(f"config authority tenant other\n# note {it}\n{rule} {it} destination 198.51.100.{it}\n{rule} {it} action drop\n" for it in [1, 2, 3]))
+    visit(page, "System", "History")
+    visit(page, "Firewall")
+    press(row(page, "Rules", "198.51.100.3"), "Move up")
+    commit(page)
+    notes = re.findall(r"# note (\d)\s+rule.*?100\.(\d)", lab.get("a", "/config")["text"], re.DOTALL)
+    assert notes == [("1", "1"), ("3", "3"), ("2", "2")], notes
+    press(row(page, "Rules", "198.51.100.1"), "Move down")
+    expect(candidate(page)).to_be_visible()
+    lab.edit("delete authority firewall rule 1")
+    press(page, "Check and commit…")
+    expect(page.get_by_role("dialog")).to_contain_text("(deleted)")
+    close(page, "Keep what is running")
+    expect_no_candidate(page)
+
+
+def timed_commit(page):
+    """A timed commit whose reply is lost is reported as committed, and Confirm applies to no later revision."""
+    press(row(page, "Rules", "198.51.100.2"), "Delete")
+    press(page, "Check and commit…")
+    page.get_by_label("Roll back unless confirmed").fill("5")
+    page.route("**/api/v1/config", lambda route: (route.fetch(), route.abort()), times=1)
+    close(page, "Commit")
+    revision = max(lab.get(it, "/config")["revision"] for it in "ab")
+    expect(page.locator("main")).to_contain_text(f"Revision {revision} is rolled back at")
+    rest = lab.Rest("a")
+    assert rest("PATCH", "/config", {"edits": ["authority tenant late"], "base": revision}).status == 409
+    assert rest("PATCH", "/config", {"rollback": 1, "base": revision}).status == 200
+    assert rest("PATCH", "/config", {"edits": ["authority tenant late"], "base": revision + 1, "confirm_within_ms": 300_000}).status == 200
+    press(page, "Confirm")
+    expect(page.get_by_role("dialog")).to_contain_text("nothing was confirmed")
+    close(page, "Close")
+    expect(page.locator("main")).to_contain_text(f"Revision {revision + 2} is rolled back at")
+    press(page, "Confirm")
+    lab.until("the confirmation", lambda: lab.get("a", "/config/history")["commits"][0]["trial"] == "confirmed")
+
+
 def dual_stack_network_and_site_tunnel(page):
     visit(page, "System", "Configuration")
     area = page.get_by_label("Configuration")
@@ -227,7 +274,7 @@ def node_failure(page):
 
 
 def each_tool_works():
-    editing = [changed_forward, device, dhcp, warnings, editor, lost_reply, dual_stack_network_and_site_tunnel, mirrored_node]
+    editing = [changed_forward, device, dhcp, warnings, editor, lost_reply, moved_rule, timed_commit, dual_stack_network_and_site_tunnel, mirrored_node]
     run_steps(forms.vlan, forms.rule, forms.port_forward, *editing, troubleshooting, node_failure)
 
 

@@ -8,4 +8,5 @@ pub(crate) mod devices;
 pub(crate) mod invitations;
 pub(crate) mod reconcile;
 pub(crate) mod restart;
+pub(crate) mod rollback;
 pub(crate) mod running;

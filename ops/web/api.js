@@ -61,6 +61,9 @@ export function get(path, query = {}) {
   return call("GET", `${path}?${new URLSearchParams(pairs.filter(([, value]) => value != null && value !== ""))}`);
 }
 
+/** Sends a request once, and gives up on it when another node starts to serve the page. */
+export const attempt = (method, path, body, headers) => send(method, path, body, headers, [serving.signal]);
+
 /** Sends an order exactly once. */
 export const post = (path, body = {}) => send("POST", path, body, {}, []);
 

@@ -1,6 +1,6 @@
 // The one way in which the page changes the configuration: check it, show what it changes and disturbs, and only then commit.
 
-import { call } from "./api.js";
+import { attempt, call } from "./api.js";
 import { closer, dialog, field, form, h, notice, notify, number, table, tell } from "./dom.js";
 
 /** A longer list of changes starts folded in the commit dialog. */
@@ -12,42 +12,54 @@ export const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ?
 /** Who gains and who loses access. An older node sends no such list. */
 export function accessChanges(lines = []) {
   const verb = (line) => line.match(/ (gain|lose)s? /)?.[1] ?? "other";
-  const titles = { gain: "Access gained", lose: "Access lost", other: "Other effects on traffic" };
+  const titles = { gain: "Access gained", lose: "Access lost", other: "Other effects" };
   return Object.entries(titles).map(([kind, title]) => notice(kind, title, lines.filter((it) => verb(it) === kind)));
 }
 
-/** Whether the newest revision has all of a change, as when a failover lost the reply to its commit. */
-async function isCommitted(base, change) {
-  if (change.rollback) return false;
-  return (await call("POST", "/config/preview", { base, ...change, rebase: true })).change_count === 0;
-}
+/** Whether a failed request may have committed all the same. */
+const isUnanswered = (error) => !error.status || error.status >= 500;
 
-/** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when it is committed. */
+/** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when the newest revision has it. */
 export async function commit(base, change, done, reason = "") {
-  // The base revision makes a repeated request harmless.
-  const send = async (more) => {
-    try {
-      return await call(change.text === undefined ? "PATCH" : "PUT", "/config", { ...change, ...more }, { "if-match": `"${base}"` });
-    } catch (error) {
-      if (!error.reply) throw error;
-      if (!more.dry_run && (await isCommitted(base, change))) return error.reply;
-      stale(error.reply);
-    }
+  const request = (more) => [change.text === undefined ? "PATCH" : "PUT", "/config", { ...change, ...more }, { "if-match": `"${base}"` }];
+  const onStale = (error) => {
+    if (!error.reply) throw error;
+    stale(error.reply);
+    if (error.reply.is_redundant) done(error.reply);
   };
-  const preview = await send({ dry_run: true });
+  let isRepeat = false;
+  // The base revision makes a repeated request harmless, and the node tells whether the first one has committed.
+  const send = async (options) => {
+    try {
+      if (!isRepeat) return await attempt(...request(options));
+    } catch (error) {
+      if (error.status === 429) return call(...request({ ...options, is_repeat: true }));
+      if (!isUnanswered(error)) throw error;
+      isRepeat = true;
+    }
+    return call(...request({ ...options, is_repeat: true })).catch((error) => {
+      if (error.reply) throw error;
+      throw new Error(`The commit may have applied. Press Commit again to find out; it never applies twice.\n${error.message}`);
+    });
+  };
+  const preview = await call(...request({ dry_run: true })).catch(onStale);
   if (!preview) return;
-  if (!preview.change_count) return void tell("Nothing to commit", h("p", `The configuration is identical to revision ${base}.`));
+  const kept = notice("warn", "A rollback revives no credential", preview.kept ?? []);
+  if (preview.is_redundant) return void tell("Nothing to commit", h("p", `The configuration is identical to revision ${base}.`), kept);
   const go = async ({ comment, minutes }) => {
-    const reply = await send({ comment, confirm_within_ms: minutes ? minutes * 60_000 : null });
+    const reply = await send({ comment, confirm_within_ms: minutes ? minutes * 60_000 : null }).catch(onStale);
     box.close();
     if (!reply) return;
-    notify(`Committed revision ${reply.revision}.`);
+    notify(reply.outcome === "committed" ? `Committed revision ${reply.revision}.` : "Nothing was committed.");
     done(reply);
     if (minutes) location.hash = "history";
+    if (minutes && reply.kept?.length > 0) tell("A rollback revives no credential", reply.kept.map((it) => h("p", it)));
   };
   const warnings = [...(preview.warnings ?? []), ...preview.after_restart, preview.unchecked].filter(Boolean);
   const box = dialog(
     `Commit on revision ${base}`,
+    change.rollback > 0 && h("p", `This returns to the configuration of revision ${base - change.rollback}.`),
+    kept,
     notice("warn", "Warnings", warnings.map((it) => it.replace(/^(\d+:\d+: )?warning: (authority )?/, ""))),
     preview.impact.map((it) => h("p", it)),
     preview.access?.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
@@ -67,6 +79,6 @@ function stale(reply) {
     h("p", `Nothing was changed. Since revision ${reply.base}, by ${reply.since.map((it) => it.author).join(", ")}:`),
     changes(reply.changes),
     reply.conflicts.length > 0 && table({ "Conflicts with your changes": "path", Was: "base", Yours: "yours", Now: "running" }, reply.conflicts),
-    h("p", "Open this view again to work on the new revision."),
+    h("p", reply.is_redundant ? `Revision ${reply.revision} has your changes already. Your reason and timer were not applied.` : "Open this view again to work on the new revision."),
   );
 }

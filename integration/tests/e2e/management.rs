@@ -1,5 +1,6 @@
 //! The shell, alarms, histories and access control on a running pair.
 
+mod changes;
 mod commits;
 mod load;
 mod monitoring;
@@ -28,6 +29,10 @@ pub(crate) const CASES: &[Case] = &[
     case!(reports::shell_accepts_pasted_prompts_and_validate_counts_affected_sessions),
     case!(reports::a_configuration_near_the_size_limit_can_be_edited).mark_as_slow(),
     case!(reports::control_characters_of_comments_are_escaped),
+    case!(changes::only_a_confirm_of_its_revision_keeps_a_timed_commit),
+    case!(changes::rollbacks_revive_no_password_even_without_a_quorum),
+    case!(changes::comments_survive_edits_and_an_unchanged_file_makes_no_revision),
+    case!(changes::lost_reply_and_a_twin_commit_get_their_true_outcomes),
     case!(commits::concurrent_commits_have_one_winner_and_the_loser_can_rebase),
     case!(commits::unconfirmed_commit_is_rolled_back_by_the_surviving_node),
     case!(commits::commits_stay_atomic_when_a_node_is_killed_during_200_commits).mark_as_slow(),

@@ -14,7 +14,8 @@ use super::Api;
 use super::configure::commit::{
     commit_config, committed_config_reply, run_blocking, show_config_reply,
 };
-use super::configure::history::{compare_revisions, config_history_reply, confirm_config};
+use super::configure::confirmation::confirm_config;
+use super::configure::history::{compare_revisions, config_history_reply};
 use super::configure::preview::preview_config;
 use super::configure::schema::config_schema;
 use crate::status::{NodeView, Query};
@@ -51,10 +52,10 @@ impl Handler<CommitConfigRequest> for Api {
 impl Handler<ConfirmConfigRequest> for Api {
     async fn handle(
         &self,
-        _: ConfirmConfigRequest,
+        request: ConfirmConfigRequest,
         call: &CallContext,
     ) -> Result<ConfirmConfigReply, ApiError> {
-        confirm_config(self, call.caller.clone()).await
+        confirm_config(self, request.revision.map(Revision), call.caller.clone()).await
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod applied;
 pub(crate) mod commit;
+pub(crate) mod confirmation;
 pub(crate) mod history;
 pub(crate) mod impact;
 pub(crate) mod preview;

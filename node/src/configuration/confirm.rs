@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use raft::ControlGroupHandle;
-use raft_state::{ConfirmationState, ControlCommand, ControlState};
+use raft_state::{CommitAnnotation, ConfirmationState, ControlCommand, ControlState};
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
-use types::Instant;
+use types::{Instant, Revision};
 
 use super::deadline::{ConfirmationDeadline, previous_config};
+use super::rollback::rollback_text;
 use super::running::RunningConfig;
 use crate::process::inputs::{InputChanged, WatchedInputs};
 
@@ -56,10 +57,15 @@ impl Actor for ConfirmationTimer {
         if self.rollback_at.is_none_or(|at| now < at) {
             return;
         }
-        if let Some(command) = next_rollback_command(&state, self.clock.unix_millis())
-            && let Err(error) = self.control.propose(command).await
-        {
-            tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
+        let unix_ms = self.clock.unix_millis();
+        let commands = runtime::blocking::run_memory_intensive(move || {
+            next_rollback_commands(&state, unix_ms)
+        });
+        for command in commands.await.unwrap_or_default() {
+            if let Err(error) = self.control.propose(command).await {
+                tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
+                break;
+            }
         }
         self.rollback_at = Some(self.clock.now() + ROLLBACK_RETRY_INTERVAL);
     }
@@ -76,19 +82,40 @@ pub(crate) fn alarm_message(running: &RunningConfig, revision: &str, until: &str
     )
 }
 
-fn next_rollback_command(state: &ControlState, now_unix_ms: u64) -> Option<ControlCommand> {
+fn next_rollback_commands(state: &ControlState, at_unix_ms: u64) -> Vec<ControlCommand> {
     let revision = state.revision();
-    match state.confirmation_state()? {
-        ConfirmationState::Pending { .. } => Some(ControlCommand::EndConfirmedCommit {
-            revision,
-            confirmed: false,
-        }),
-        ConfirmationState::Expired => Some(ControlCommand::SetConfig {
-            base: revision,
-            text: previous_config(state)?.text.clone(),
-            author: format!("rollback of unconfirmed revision {}", revision.0),
-            at_unix_ms: now_unix_ms,
-        }),
-        ConfirmationState::Confirmed => None,
-    }
+    let previous = match (state.confirmation_state(), previous_config(state)) {
+        (Some(ConfirmationState::Pending { .. }), _) => {
+            return vec![ControlCommand::EndConfirmedCommit {
+                revision,
+                confirmed: false,
+            }];
+        }
+        (Some(ConfirmationState::Expired), Some(previous)) => previous,
+        (Some(ConfirmationState::Expired | ConfirmationState::Confirmed) | None, _) => {
+            return Vec::new();
+        }
+    };
+    let rollback = rollback_text(state, revision, previous);
+    let author = format!("rollback of unconfirmed revision {}", revision.0);
+    let annotation = (!rollback.kept.is_empty()).then(|| {
+        let mut comment = rollback.kept.join("; ");
+        if comment.len() > CommitAnnotation::MAX_COMMENT_BYTES {
+            comment = format!("{} revoked credentials stay revoked", rollback.kept.len());
+        }
+        ControlCommand::AnnotateCommit(CommitAnnotation {
+            revision: Revision(revision.0.saturating_add(1)),
+            author: author.clone(),
+            at_unix_ms,
+            comment,
+            confirmation: None,
+        })
+    });
+    let commit = ControlCommand::SetConfig {
+        base: revision,
+        text: rollback.text,
+        author,
+        at_unix_ms,
+    };
+    annotation.into_iter().chain([commit]).collect()
 }

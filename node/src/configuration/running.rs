@@ -17,6 +17,7 @@ use types::Revision;
 use super::cache::ConfigCache;
 use super::deadline::{ConfirmationDeadline, previous_config};
 use super::devices;
+use super::rollback::rollback_text;
 use crate::plan::firewall::FetchedAddresses;
 use crate::process::site::NodeIdentity;
 
@@ -95,15 +96,22 @@ pub(crate) fn load_committed(
     load_config(state, false, cache)
 }
 
-/// Loads the newest committed configuration, or the previous one if its confirmation `is_overdue`. Returns `None` if
-/// there is none.
+/// Loads the newest committed configuration, or its rollback if its confirmation `is_overdue`. Returns `None` if there is
+/// none.
 pub(super) fn load_config(
     state: &ControlState,
     is_overdue: bool,
     cache: &ConfigCache,
 ) -> Option<Result<RunningConfig, ConfigurationError>> {
     let fallback = previous_config(state).filter(|_| is_overdue);
-    let record = fallback.or(state.config())?;
+    let record = match fallback {
+        Some(previous) => ConfigRecord {
+            text: rollback_text(state, state.revision(), previous).text,
+            author: previous.author.clone(),
+            ..*previous
+        },
+        None => state.config()?.clone(),
+    };
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
         Some(known) => Ok(Arc::clone(&known.config)),
@@ -112,7 +120,7 @@ pub(super) fn load_config(
     let loaded = loaded.map_err(|problems| invalid_config_error(origin, &problems));
     Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
-        commit_record: Arc::new(record.clone()),
+        commit_record: Arc::new(record),
         last_forced_quorum_generation: last_forced_quorum_generation(state),
         locally_rolled_back_revision: fallback.map(|_| state.revision()),
         config_without_leases: Arc::clone(&valid),
@@ -151,8 +159,10 @@ impl RunningConfig {
         state: &ControlState,
         has_caught_up: bool,
     ) -> bool {
+        // The running text lacks the credentials that the unconfirmed commit has revoked.
+        let stamp = |it: &ConfigRecord| (it.revision, it.at_unix_ms);
         let is_done = self.locally_rolled_back_revision.is_some()
-            && previous_config(state) == Some(&*self.commit_record);
+            && previous_config(state).map(stamp) == Some(stamp(&self.commit_record));
         !is_done
             && (state.config() == Some(&*self.commit_record)
                 || self.is_replaced_by(state, has_caught_up))

@@ -11,8 +11,9 @@ use config::valid::Router;
 use config::{Candidate, quote};
 use proto::ops::{CommitConfigRequest, ShowCertificateRequest, ShowConfigCommittedRequest};
 
-use crate::args::DEFAULT_SOCKET;
+use crate::args::{DEFAULT_SOCKET, RequestOptions};
 use crate::client::Client;
+use crate::configure::submit_commit;
 use crate::failure::Failure;
 use crate::password;
 use crate::show::{CliOutput, print_result};
@@ -94,17 +95,21 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
         comment: format!("create administrator {}", args.name),
         ..CommitConfigRequest::default()
     };
-    // The first connection may have timed out during the prompt.
-    let client = Client::connect(&args.socket, None).await?;
-    let reply = client.call(request).await;
-    let reply =
-        reply.map_err(|it| it.for_mutating_call(&args.socket, "tandem show config history"))?;
-    if reply.outcome != "committed" {
+    let options = RequestOptions {
+        json: args.json,
+        socket: args.socket.clone(),
+        node: None,
+    };
+    let reply = Box::pin(submit_commit(request, &options)).await?;
+    if reply.outcome == "stale" {
         let why = "another commit came first, and nothing was changed: run the command again";
         return Err(Failure::command(why));
     }
-    // The password must be printed even if this call fails.
-    let certificate = client.call(ShowCertificateRequest {}).await;
+    // The password must be printed even if this fails. The first connection may have timed out during the prompt.
+    let certificate = match Client::from_options(&options).await {
+        Ok(client) => client.call(ShowCertificateRequest {}).await,
+        Err(failure) => Err(failure),
+    };
     if args.json {
         let object = serde_json::json!({ "user": args.name, "password": password, "urls": urls, "revision": reply.revision });
         return Ok(CliOutput::from(format!("{object}\n")));

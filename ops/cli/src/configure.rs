@@ -1,9 +1,11 @@
 //! `tandem configure`: validates a file locally, submits it to the cluster and reports the result.
 
+mod submit;
+
 use std::path::Path;
 use std::process::ExitCode;
 
-use config::secrets::replace_masks_with_dummy_secrets;
+use config::secrets::{SECRET_MASK, replace_masks_with_dummy_secrets};
 use config::{Problem, Problems};
 use proto::ops::{
     CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
@@ -15,12 +17,17 @@ use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
 use crate::failure::{EXIT_FAILED, EXIT_STALE_BASE_REVISION, Failure};
-use crate::regular_file::read_configuration;
+use crate::regular_file::{is_json, read_configuration};
 use crate::render::saturating_millis;
 use crate::show::{CliOutput, CommandResult, print_result};
 use crate::stopwatch::with_progress;
 use crate::validate;
 use crate::view::{View, ViewOptions, format_access_changes};
+
+pub(crate) use submit::submit_commit;
+
+/// The limit of the API.
+const MAX_EDITS_PER_REQUEST: usize = 1_000;
 
 /// Runs `tandem configure …`, prints the result and returns the exit status.
 pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
@@ -44,8 +51,9 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             }
             return Ok(done);
         }
-        ConfigureCommand::Confirm(_) => {
-            let reply = client.await?.call(ConfirmConfigRequest {}).await;
+        ConfigureCommand::Confirm { revision, .. } => {
+            let revision = *revision;
+            let reply = client.await?.call(ConfirmConfigRequest { revision }).await;
             let reply = reply.map_err(|it| {
                 it.for_mutating_call(&options.socket, "tandem show config history")
             })?;
@@ -78,7 +86,13 @@ async fn access_changes_between_revisions(
         base: Some(compared.old),
         ..PreviewConfigRequest::default()
     };
-    if newest.revision == compared.new {
+    // In the text, a replaced secret looks unchanged.
+    let replaces_secret = compared.changes.len() <= MAX_EDITS_PER_REQUEST
+        && compared
+            .changes
+            .iter()
+            .any(|it| it.line.ends_with(SECRET_MASK));
+    if newest.revision == compared.new && !replaces_secret {
         request.text = Some(newest.text);
     } else {
         let edit = |line: &str| replace_masks_with_dummy_secrets(line).trim_end().to_owned();
@@ -145,7 +159,11 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
         return validation_failure_output(file, &problems, how.options.json);
     }
     let mut request = commit_request_from_options(how);
-    request.text = text;
+    request.text = if is_json(file) {
+        Box::pin(with_committed_comments(text, &how.options)).await?
+    } else {
+        text
+    };
     let reply = send_commit(request, how).await?;
     let stale_hint = format!(
         "Merge the later commits (`tandem show config`), then commit with --base {}",
@@ -166,6 +184,21 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
         done.output.err += &format_unseen_commit_warnings(&reply, problems.listed());
     }
     Ok(done)
+}
+
+/// Adds the comments of the committed configuration to `text`, which comes from a format that has none.
+async fn with_committed_comments(
+    text: String,
+    options: &RequestOptions,
+) -> Result<String, Failure> {
+    let client = Client::from_options(options).await?;
+    let committed = client.call(ShowConfigCommittedRequest {}).await?;
+    let (Ok(mut tree), Ok(committed)) = (config::parse(&text), config::parse(&committed.text))
+    else {
+        return Ok(text);
+    };
+    tree.adopt_comments(&committed);
+    Ok(config::render(&tree))
 }
 
 pub(crate) fn commit_request_from_options(how: &CommitOptions) -> CommitConfigRequest {
@@ -190,17 +223,8 @@ pub(crate) async fn send_commit(
             request.text.len()
         )));
     }
-    let socket = &how.options.socket;
-    let client = Client::from_options(&how.options).await?;
-    let asked = client.call(request);
-    let reply = with_progress(Box::pin(asked), "Validating and committing …").await;
-    reply.map_err(|failure| {
-        if how.dry_run {
-            failure
-        } else {
-            failure.for_mutating_call(socket, "tandem show config")
-        }
-    })
+    let submitted = Box::pin(submit_commit(request, &how.options));
+    with_progress(submitted, "Validating and committing …").await
 }
 
 /// Formats the reply to a commit of `what`. If the base revision is stale, the error message ends with `stale_hint`.
@@ -213,6 +237,11 @@ pub(crate) fn commit_output(
     if reply.outcome != OUTCOME_STALE_BASE_REVISION {
         return Ok(CliOutput::from_reply(reply, how.options.json)?.into());
     }
+    let stale_hint = if reply.is_redundant {
+        "That revision has your changes already, from the commits below"
+    } else {
+        stale_hint
+    };
     let what = format!(
         "{what} is not committed, and nothing was changed: its base revision is {}, but the cluster \
          is at {}. {stale_hint}",

@@ -74,6 +74,8 @@ pub struct Shell {
     draft: Option<ConfigDraft>,
     /// The stack of entered configuration blocks, innermost last. Empty outside configuration mode.
     block_stack: Vec<Path>,
+    /// The last commit of the candidate that needed confirmation. `confirm` names it, and so confirms no later one.
+    timed_revision: Option<u64>,
     is_interactive: bool,
     should_exit: bool,
 }
@@ -150,6 +152,7 @@ impl Shell {
             identity,
             draft: None,
             block_stack: Vec::new(),
+            timed_revision: None,
             is_interactive: false,
             should_exit: false,
         })

@@ -25,6 +25,8 @@ pub struct CommitParams {
     pub skips_peer_validation: bool,
     /// Whether to only validate the configuration and report its impact.
     pub dry_run: bool,
+    /// Whether the request repeats one whose reply was lost.
+    pub is_repeat: bool,
     /// If set, the only parts of the configuration that the author may change.
     pub writable_config_paths: Option<Vec<String>>,
 }
@@ -41,6 +43,7 @@ impl CommitParams {
             confirm_within: request.confirm_within_ms.map(Duration::from_millis),
             skips_peer_validation: request.validate_local,
             dry_run: request.dry_run,
+            is_repeat: request.is_repeat,
             writable_config_paths: author.resources.clone(),
         }
     }

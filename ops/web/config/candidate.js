@@ -7,7 +7,7 @@ import { call, get } from "../api.js";
 /**
  * @typedef {{severity: string, line: ?number, column: ?number, path: string, value: ?string, reason: string, next_step: string}} Problem
  * @typedef {{base: number, text: string}} Draft
- * @typedef {Draft & {revision: number, json: ?string, changes: {line: string}[], change_count: number, problems: Problem[], access?: string[], conflicts: object[]}} Preview
+ * @typedef {Draft & {revision: number, json: ?string, changes: {line: string}[], change_count: number, problems: Problem[], access?: string[], conflicts: object[], is_redundant: boolean}} Preview
  */
 
 const STORAGE_KEY = "candidate";
@@ -52,7 +52,7 @@ export function keep(next, checked = null) {
 export const discard = () => keep(null);
 
 /**
- * @param {{base?: number, text?: string, edits?: string[], rebase?: boolean}} request
+ * @param {{base?: number, text?: string, edits?: string[], rebase?: boolean, prefer_running?: boolean}} request
  * @returns {Promise<Preview>}
  */
 export const preview = (request = {}) => call("POST", "/config/preview", { ...draft, ...request });
@@ -86,7 +86,7 @@ export async function edit(shown, edits, mustBeValid) {
   const known = new Set(errorsOf(shown).map((it) => it.path + it.reason));
   const added = errorsOf(next).find((it) => !known.has(it.path + it.reason));
   if (mustBeValid && added) throw new Error(`${added.path.split(" ").slice(-3).join(" ")} ${added.value ?? ""}: ${added.reason}; ${added.next_step}`);
-  const isChanged = next.change_count > 0;
+  const isChanged = !next.is_redundant;
   keep(isChanged ? next : null, isChanged || next.base === next.revision ? next : null);
   return next;
 }

@@ -165,8 +165,13 @@ export class BlockForm {
     const target = this.target(parent);
     if (target === this.entry) return this.editsAt(target);
     for (const it of written(target)) if (it.parent) assertNew(it.parent.child(it.item.name, it.keys));
-    return [...this.entry.deletion(), ...this.editsAt(target)];
+    return [...renaming(this.entry, target.keys), ...this.editsAt(target)];
   }
+}
+
+/** @type {(entry: Entry, keys: string[]) => string[]} Deletes an entry, so that the one with these keys which the same edits create gets its comments. */
+export function renaming(entry, keys) {
+  return [entry, entry.half].flatMap((it) => (it?.data ? [`move ${it.path} to ${keys.map(quote).join(" ")}`, `delete ${new Entry(it.item, undefined, it.parent, keys).path}`] : []));
 }
 
 /** @param {Entry} entry */

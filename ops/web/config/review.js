@@ -28,16 +28,23 @@ function discardButton(reload) {
 /** @param {() => void} next */
 async function merge(next) {
   const merged = await preview({ rebase: true });
-  const work = () => {
-    keep(merged.change_count > 0 ? merged : null, merged);
+  const take = (/** @type {Preview} */ result) => {
+    box.close();
+    keep(result.is_redundant ? null : result, result);
     next();
   };
-  confirmDialog(
+  const takeRunning = async () => {
+    const result = await preview({ rebase: true, prefer_running: true });
+    if (result.base !== merged.base) throw new Error(`Revision ${result.base} has been committed meanwhile. Cancel, and merge again.`);
+    take(result);
+  };
+  const hasConflicts = merged.conflicts.length > 0;
+  const box = dialog(
     `Revision ${merged.base} is newer than the candidate`,
-    "Merge",
-    work,
-    h("p", "Merge it into the candidate, then commit. In a conflict, your value stays."),
+    h("p", merged.is_redundant ? "It has your changes already." : "Merge it into the candidate, then commit."),
+    hasConflicts && h("p.warn", "Merge takes your side in every row below, and so undoes what is running there. Changes at different places of the policy conflict if together they could allow more than either."),
     table({ Conflict: "path", Was: "base", Yours: "yours", Now: "running" }, merged.conflicts, "No conflicts."),
+    h("div.row", button("Merge", () => take(merged), hasConflicts ? "" : ".primary"), hasConflicts && button("Keep what is running", takeRunning, ".primary"), closer("Cancel")),
   );
 }
 

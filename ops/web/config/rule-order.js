@@ -42,8 +42,16 @@ export function placeRules(authority, added, position, removed) {
   added.forEach((_, offset) => (numbers = insertNumber(numbers, index + offset)));
   const own = numbers.splice(index, added.length);
   const shifted = others.map((rule, place) => ({ rule, number: numbers[place] })).filter((it) => it.number !== Number(it.rule.name));
-  const written = [...shifted.map(({ rule, number }) => ({ ...rule.data, number })), ...added.map((data, place) => ({ ...data, number: own[place] }))];
   const firewall = authority.child("firewall", []);
-  const deletions = [removed, ...shifted.map((it) => it.rule)].flatMap((it) => it?.deletion() ?? []);
-  return { edits: [...deletions, ...written.flatMap((data) => entryLines(firewall, "rule", data))], number: own[0] };
+  const path = (/** @type {number} */ number) => firewall.child("rule", [String(number)]).path;
+  const move = (/** @type {number} */ from, /** @type {number} */ to) => (from === to ? [] : [`move ${path(from)} to ${to}`]);
+  // A moved rule keeps its comments. Each move needs a free number, so the replaced rule waits at one.
+  const moves = shifted.map(({ rule, number }) => [Number(rule.name), number]);
+  const shifts = [...moves.filter(([from, to]) => to < from), ...moves.filter(([from, to]) => to > from).reverse()].flatMap(([from, to]) => move(from, to));
+  const written = added.flatMap((data, place) => entryLines(firewall, "rule", { ...data, number: own[place] }));
+  if (!removed) return { edits: [...shifts, ...written], number: own[0] };
+  const used = new Set([...others.map((it) => Number(it.name)), ...numbers]);
+  let spare = own[0];
+  while (used.has(spare)) spare = (spare % MAX_NUMBER) + 1;
+  return { edits: [...move(Number(removed.name), spare), ...shifts, ...move(spare, own[0]), `delete ${path(own[0])}`, ...written], number: own[0] };
 }

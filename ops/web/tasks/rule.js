@@ -2,7 +2,7 @@
 // Adds or edits a firewall rule.
 
 import { leafField } from "../config/field.js";
-import { creation, setLeaf } from "../config/form.js";
+import { creation, renaming, setLeaf } from "../config/form.js";
 import { allNetworks, namesOf, subnetOf, uplinkNames } from "../config/networks.js";
 import { orderedRules, placeRules } from "../config/rule-order.js";
 import { members } from "../config/tree.js";
@@ -65,7 +65,7 @@ export function ruleForm(context, rule, initial = rule?.data) {
     if (wanted && wanted !== rule?.name) {
       const taken = orderedRules(authority).filter((it) => it.name !== rule?.name).findIndex((it) => Number(it.name) === Number(wanted));
       if (taken >= 0) return placeRules(authority, [data], taken, rule).edits;
-      return [...(rule?.deletion() ?? []), ...creation(authority.child("firewall", []), "rule", { ...data, number: Number(wanted) })];
+      return [...(rule ? renaming(rule, [String(Number(wanted))]) : []), ...creation(authority.child("firewall", []), "rule", { ...data, number: Number(wanted) })];
     }
     if (rule && !position.value()) return leaves.flatMap((it) => setLeaf(rule, it, members(data, it.name)));
     return placeRules(authority, [data], position.value() === "first" ? 0 : Infinity, rule).edits;

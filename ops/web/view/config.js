@@ -8,7 +8,7 @@ import { button, card, h, table, tell, time } from "../dom.js";
 
 function confirmation(commits, view) {
   const trial = commits.find((it) => it.trial === "open");
-  const confirm = () => post("/config/confirm").then(view.again);
+  const confirm = () => post("/config/confirm", { revision: trial.revision }).finally(view.again);
   return trial && card("Awaiting confirmation", h("p.warn", `Revision ${trial.revision} is rolled back at `, time(trial.confirm_by_unix_ms), "."), h("div.row", button("Confirm", confirm, ".primary")));
 }
 

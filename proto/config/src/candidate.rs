@@ -1,8 +1,10 @@
 //! A parsed candidate configuration: its keywords are known, but it is not validated.
 //!
 //! The tree follows the schema: a block for each branch, and values for its leaves. Blocks keep their entries in the
-//! order of the schema, so that two candidates with the same content are equal however they were typed.
+//! order of the schema, so that two candidates with the same content are equal however they were typed and
+//! commented.
 
+mod comments;
 mod entries;
 
 use core::hash::{Hash, Hasher};
@@ -12,6 +14,8 @@ use crate::problem::Position;
 use crate::schema::{Branch, CONFIG, Leaf};
 use crate::text::excerpt;
 use entries::BranchBlocks;
+
+pub(crate) use comments::{Anchor, Comment, Comments};
 
 /// Lists up to this length are searched without an index. Most have one element.
 const MAX_LINEAR_SEARCH_LEN: usize = 8;
@@ -81,6 +85,8 @@ pub(crate) struct Block {
     pub(crate) at: Option<Position>,
     /// The block's path from the root, without the leading `config`.
     pub(crate) path: String,
+    /// The comments of a removed value stay here unrendered, so a value that is deleted and set again keeps them.
+    pub(crate) comments: Comments,
 }
 
 impl PartialEq for Block {
@@ -160,7 +166,33 @@ impl Block {
             entries: Vec::new(),
             at,
             path,
+            comments: Comments::new(),
         }
+    }
+
+    /// An empty block with the same branch and keys.
+    pub(crate) fn without_content(&self) -> Self {
+        Self::new(
+            self.branch,
+            self.key_values.clone(),
+            self.at,
+            self.path.clone(),
+        )
+    }
+
+    /// A copy of this entry, which has one key, under the name `key`.
+    pub(crate) fn with_key(&self, key: &str) -> Self {
+        Self {
+            key_values: vec![key.into()],
+            ..self.clone()
+        }
+    }
+
+    /// Adds `child`, or replaces the child that has its keys.
+    pub(crate) fn insert_child(&mut self, child: Self) {
+        let slot = self.child_or_insert(child.branch, &child.key_values, None);
+        let path = core::mem::take(&mut slot.path);
+        *slot = Self { path, ..child };
     }
 
     /// Whether the block has no content besides its keys.
@@ -313,6 +345,10 @@ impl Block {
 
     pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
         self.entries.iter().flat_map(BranchBlocks::iter)
+    }
+
+    fn children_mut(&mut self) -> impl Iterator<Item = &mut Self> {
+        self.entries.iter_mut().flat_map(BranchBlocks::iter_mut)
     }
 
     /// The child block of the container `branch`, if it exists.

@@ -21,7 +21,7 @@ impl Candidate {
 }
 
 /// Returns the configuration text to store in a cluster at `version`. That is `text` itself, unless it is too long or
-/// has spellings that an older member cannot read; then it is rendered again, without its comments.
+/// has spellings that an older member cannot read; then it is rendered again.
 pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String {
     let fits = text.len() <= types::MAX_CONFIGURATION_BYTES;
     let has_respelled_mac = || {

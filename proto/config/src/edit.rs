@@ -3,9 +3,10 @@
 //! ```text
 //! words ─► Path::follow ─► Edit ─► Candidate::apply
 //!                           ▲
-//!        diff(old, new) ────┘   applied to old, they yield new;  merge applies ours to theirs
+//!        diff(old, new) ────┘   applied to old, they yield new
 //! ```
 
+mod credentials;
 mod diff;
 mod line;
 mod merge;
@@ -17,11 +18,13 @@ use core::fmt;
 
 use crate::candidate::{Block, Candidate, LocatedText};
 use crate::grammar::{quote, render_block};
+use crate::schema::firewall::RULE;
 use crate::schema::{Branch, Leaf};
 use crate::secrets::{SECRET_MASK, mask_if_secret};
 
+pub use credentials::{Rollback, credential_changes, roll_back};
 pub use diff::{Change, diff};
-pub use merge::{Conflict, MergeSide, Merged, conflicts, merge};
+pub use merge::{Conflict, MergeSide, Merged, merge};
 pub use path::{Path, PathEnd, PathError, PathStep, ResolvedPath};
 pub use set_line::SetLine;
 
@@ -51,6 +54,8 @@ pub enum MoveTarget {
     Before(Vec<String>),
     /// The entry moves after the entry with these keys.
     After(Vec<String>),
+    /// The entry takes these keys, and keeps its comments. That moves a numbered rule, and renames any other entry.
+    To(Vec<String>),
 }
 
 /// Why an edit could not be applied.
@@ -62,6 +67,9 @@ pub enum EditError {
     /// The block that the edit would create exists already.
     #[error("there is {0} already")]
     Present(String),
+    /// The entry's number is its position.
+    #[error("rules are ordered by their numbers: use 'move {0} to NUMBER'")]
+    OrderedByNumber(String),
 }
 
 impl Edit {
@@ -120,6 +128,7 @@ impl fmt::Display for Edit {
             Self::Move(path, MoveTarget::After(other)) => {
                 write!(f, "move {path} after {}", keys(other))
             }
+            Self::Move(path, MoveTarget::To(new)) => write!(f, "move {path} to {}", keys(new)),
         }
     }
 }
@@ -159,20 +168,43 @@ impl Candidate {
         Ok(())
     }
 
-    /// Copies the entry at `path` to a new one with `keys` in the same list. Hidden secrets are not copied.
+    /// Applies `edits` in order. An entry that they delete and create again keeps its comments. An error has the index of
+    /// its edit, and the earlier edits stay applied.
+    pub fn apply_all(&mut self, edits: &[Edit]) -> Result<(), (usize, EditError)> {
+        let mut deleted = Vec::new();
+        for (index, edit) in edits.iter().enumerate() {
+            if let Edit::Delete(path) = edit {
+                deleted.extend(self.find(path).map(|it| (path, it.clone())));
+            }
+            self.apply(edit).map_err(|error| (index, error))?;
+        }
+        for (path, old) in deleted {
+            if self.has_block_at(path) {
+                self.find_or_create(path.steps()).adopt_comments(&old);
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the entry at `path` to a new one with `keys` in the same list, with its comments. Hidden secrets
+    /// are not copied.
     pub fn copy_entry(&mut self, path: &Path, keys: Vec<String>) -> Result<(), EditError> {
         let target = path.sibling_with_keys(keys);
         if self.has_block_at(&target) {
             return Err(EditError::Present(target.to_string()));
         }
-        let mut changes = diff::changes_to_create(self.find(path)?, &target);
+        let original = self.find(path)?.clone();
+        let mut changes = diff::changes_to_create(&original, &target);
         // The placeholder would stand for whatever secret the cluster has at the new path.
         changes.retain(|it| !matches!(&it.edit, Edit::Set(_, leaf, value) if leaf.kind.is_secret() && value == SECRET_MASK));
         crate::secrets::name_source_of_masked_url(&mut changes, path);
         self.find_or_create(target.steps());
-        changes
-            .iter()
-            .try_for_each(|change| self.apply(&change.edit))
+        for change in &changes {
+            self.apply(&change.edit)?;
+        }
+        self.find_or_create(target.steps())
+            .adopt_comments(&original);
+        Ok(())
     }
 
     /// Whether there is a block at `path`.
@@ -180,7 +212,7 @@ impl Candidate {
         self.find(path).is_ok()
     }
 
-    /// Renders the block at `path` as configuration text, including its secrets.
+    /// Renders the block at `path` as configuration text, including its secrets but not its comments.
     pub fn render_at(&self, path: &Path) -> Result<String, EditError> {
         self.find(path).map(render_block)
     }
@@ -252,6 +284,21 @@ impl Candidate {
 
     fn move_entry(&mut self, path: &Path, target: &MoveTarget) -> Result<(), EditError> {
         let beside: Vec<LocatedText> = match target {
+            MoveTarget::To(keys) => {
+                self.copy_entry(path, keys.clone())?;
+                let copy = path.sibling_with_keys(keys.clone());
+                if let Some(old) = path
+                    .steps()
+                    .last()
+                    .filter(|it| !it.branch.is_one_of(&[&RULE]))
+                {
+                    self.move_entry(&copy, &MoveTarget::Before(old.keys.clone()))?;
+                }
+                return self.apply(&Edit::Delete(path.clone()));
+            }
+            _ if path.branch().is_one_of(&[&RULE]) => {
+                return Err(EditError::OrderedByNumber(path.to_string()));
+            }
             MoveTarget::First | MoveTarget::Last => Vec::new(),
             MoveTarget::Before(keys) | MoveTarget::After(keys) => self
                 .find(&path.sibling_with_keys(keys.clone()))?
@@ -262,7 +309,7 @@ impl Candidate {
         let position = |beside: Option<usize>| match target {
             MoveTarget::First => 0,
             MoveTarget::Last => usize::MAX,
-            MoveTarget::Before(_) => beside.unwrap_or_default(),
+            MoveTarget::Before(_) | MoveTarget::To(_) => beside.unwrap_or_default(),
             MoveTarget::After(_) => beside.unwrap_or_default() + 1,
         };
         block.move_entry(

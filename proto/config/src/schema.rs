@@ -118,6 +118,11 @@ impl Branch {
         self
     }
 
+    /// Whether this branch is one of `branches`, which are compared by identity.
+    pub(crate) fn is_one_of(&self, branches: &[&Self]) -> bool {
+        branches.iter().any(|it| core::ptr::eq(*it, self))
+    }
+
     /// Finds the child item called `name`, ignoring case. Keys are not searched.
     pub fn item(&self, name: &str) -> Option<Item> {
         let mut items = self.items.iter().copied();
@@ -302,7 +307,7 @@ impl fmt::Display for ChangeImpact {
     }
 }
 
-/// A comment on a list entry. Unlike a `#` comment, it survives edits in the shell.
+/// A comment on a list entry. Unlike a `#` comment, it is a setting, which forms and JSON have too.
 pub static DESCRIPTION: Leaf = Leaf::v16(
     "description",
     Kind::Text,

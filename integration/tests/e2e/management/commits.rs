@@ -17,7 +17,7 @@ const EXIT_NOT_PERMITTED: i32 = 4;
 const EXIT_STALE_BASE_REVISION: i32 = 6;
 
 /// Starts a shell, sends it `lines` and leaves its input open.
-fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
+pub(super) fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
     let mut command = pair.cli_command(&["shell", "--socket"]);
     command
         .arg(pair.api_socket(side))
@@ -33,7 +33,7 @@ fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
     Ok(child)
 }
 
-fn send_last_lines_and_wait(mut child: Child, lines: &str) -> Result<CliOutput> {
+pub(super) fn send_last_lines_and_wait(mut child: Child, lines: &str) -> Result<CliOutput> {
     child
         .stdin
         .take()

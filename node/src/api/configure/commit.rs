@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use ::ha::NotReadyReason;
 use config::Valid;
-use config::secrets::SECRET_MASK;
 use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
 use raft_state::{
-    CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome,
+    CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState,
 };
 use tracing::Instrument as _;
-use types::Revision;
+use types::{Instant, Revision};
 
 use super::applied::{await_applied_on_both_nodes, await_revision, extra_time_for_config_size};
 use super::history::validated_revision;
@@ -44,9 +43,8 @@ pub(crate) async fn commit_config(
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
     let (started, validation) = (ctx.view.clock.now(), config_validation_span());
-    let needs_base = commit.config_text.contains(SECRET_MASK) || !commit.edit_commands.is_empty();
-    if let Some(base) = commit.base_revision.filter(|_| needs_base) {
-        // Hidden secrets and edits refer to the base revision, which the client may just have read from the peer.
+    if let Some(base) = commit.base_revision {
+        // The client may just have read the base revision from the peer.
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
@@ -54,21 +52,44 @@ pub(crate) async fn commit_config(
     let proposal = Arc::new(
         run_blocking(move || CommitProposal::from_request(commit, &by, known, cache)).await?,
     );
+    let known = Arc::clone(&proposal.committed_state);
+    if let Some(reply) = reply_of_first_attempt(ctx, &proposal, known, &author, started).await? {
+        return Ok(reply);
+    }
     let reply = validate_proposal(ctx, &proposal)
         .instrument(validation)
         .await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
     }
+    replicate_proposal(ctx, proposal, reply, author, started).await
+}
+
+/// Commits the validated `proposal` through Raft, and completes its preview `reply` with the outcome.
+async fn replicate_proposal(
+    ctx: &Api,
+    proposal: Arc<CommitProposal>,
+    reply: CommitConfigReply,
+    author: String,
+    started: Instant,
+) -> Result<CommitConfigReply, ApiError> {
+    // Only the leader knows whether the base is still the newest revision. A command with an impossible base asks it,
+    // and changes nothing. A base that this node lacks may have a timer, so nothing is committed on it.
+    let is_query =
+        reply.is_redundant || proposal.base_revision > proposal.committed_state.revision();
     let (base, replication) = (proposal.base_revision, config_replication_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
-    let confirm_by_unix_ms = store_comment_and_deadline(ctx, &proposal, &author, at_unix_ms)
-        .instrument(replication.clone())
-        .await?;
+    let (mut confirm_by_unix_ms, mut text) = (None, String::new());
+    if !is_query {
+        confirm_by_unix_ms = store_comment_and_deadline(ctx, &proposal, &author, at_unix_ms)
+            .instrument(replication.clone())
+            .await?;
+        text.clone_from(&proposal.config_text);
+    }
     let command = ControlCommand::SetConfig {
-        base,
-        text: proposal.config_text.clone(),
-        author,
+        base: if is_query { Revision(u64::MAX) } else { base },
+        text,
+        author: author.clone(),
         at_unix_ms,
     };
     let proposed = ctx.view.cluster.control.propose(command);
@@ -80,11 +101,23 @@ pub(crate) async fn commit_config(
             confirm_by_unix_ms,
             ..await_applied_on_both_nodes(ctx, revision, started, reply).await
         }),
+        Ok(ControlOutcome::ConfigStale { current, .. })
+            if current == base && reply.is_redundant =>
+        {
+            let outcome = "unchanged".to_owned();
+            Ok(CommitConfigReply { outcome, ..reply })
+        }
         Ok(ControlOutcome::ConfigStale { current, .. }) => {
             let known = await_revision(&ctx.view, current).await;
-            if known.revision() < current {
-                let reason = lagging_node_message(&ctx.view, known.revision(), current);
+            if known.revision() < current || current == base {
+                let reason =
+                    lagging_node_message(&ctx.view, proposal.committed_state.revision(), current);
                 return Err(ApiError::Refused { reason });
+            }
+            let first =
+                reply_of_first_attempt(ctx, &proposal, Arc::clone(&known), &author, started);
+            if let Some(reply) = first.await? {
+                return Ok(reply);
             }
             run_blocking(move || Ok(proposal.outdated_base_reply(&known))).await
         }
@@ -92,8 +125,31 @@ pub(crate) async fn commit_config(
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
             Err(ApiError::Refused { reason })
         }
+        Err(error) if is_query => Err(refused(&format!("{error}; nothing was changed"))),
         Err(error) => Err(proposal_error_to_api_error(&error)),
     }
+}
+
+/// The reply to a repeated request, if its first attempt is committed in `known`.
+async fn reply_of_first_attempt(
+    ctx: &Api,
+    proposal: &Arc<CommitProposal>,
+    known: Arc<ControlState>,
+    author: &str,
+    started: Instant,
+) -> Result<Option<CommitConfigReply>, ApiError> {
+    if !proposal.commit.is_repeat {
+        return Ok(None);
+    }
+    let (proposal, author) = (Arc::clone(proposal), author.to_owned());
+    let found = run_blocking(move || Ok(proposal.reply_of_first_attempt(&known, &author)));
+    let Some(reply) = found.await? else {
+        return Ok(None);
+    };
+    let revision = Revision(reply.revision);
+    Ok(Some(
+        await_applied_on_both_nodes(ctx, revision, started, reply).await,
+    ))
 }
 
 /// Validates `proposal` on both nodes concurrently, and returns a preview with its changes, warnings and impact.
@@ -165,7 +221,7 @@ fn add_policy_warnings_and_diff(
     }
     let warnings = next.warnings().iter().chain(&review.problems);
     Ok(CommitConfigReply {
-        access: review.access_changes,
+        access: [review.access_changes, reply.access].concat(),
         warnings: warnings.map(ToString::to_string).collect(),
         ..reply
     })

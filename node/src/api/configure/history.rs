@@ -1,24 +1,18 @@
-//! Lists and compares configuration revisions, and confirms a commit that would otherwise roll back.
+//! Lists and compares configuration revisions.
 
 use std::sync::Arc;
 
 use config::edit::{Change, diff};
 use config::{Candidate, Valid};
 use ops::ApiError;
-use proto::ops::{
-    CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
-};
+use proto::ops::{CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion};
 use raft_state::ConfirmationState::{Confirmed, Expired, Pending};
-use raft_state::{CommitAnnotation, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
+use raft_state::{CommitAnnotation, ConfigRecord, ControlState};
 use types::Revision;
-use types::access::Caller;
 
-use crate::api::Api;
-use crate::api::error::proposal_error_to_api_error;
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 use crate::status::NodeView;
-use crate::status::quorum::quorum_error;
 
 pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
     let committed = ctx.cluster.control.state();
@@ -31,7 +25,8 @@ pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
         let trial = confirmation.map(|state| match state {
             Pending { .. } if is_reverted => ("lapsed", None),
             Pending { until_unix_ms } if is_newest => ("open", Some(until_unix_ms)),
-            Pending { .. } | Confirmed => ("confirmed", None),
+            Pending { .. } => ("superseded", None),
+            Confirmed => ("confirmed", None),
             Expired => ("lapsed", None),
         });
         ConfigVersion {
@@ -71,36 +66,6 @@ pub(crate) fn compare_revisions(
         changes: changes.iter().map(config_change_row).collect(),
         ..CompareConfigReply::default()
     })
-}
-
-pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfigReply, ApiError> {
-    if let Some(reason) = quorum_error(&ctx.view) {
-        return Err(ApiError::Refused { reason });
-    }
-    let known = ctx.view.cluster.control.state();
-    check_may_confirm(&known, &by.name, by.resources.is_some())?;
-    let revision = known.revision();
-    let command = ControlCommand::EndConfirmedCommit {
-        revision,
-        confirmed: true,
-    };
-    let outcome = ctx.view.cluster.control.propose(command).await;
-    let outcome = outcome.map_err(|error| proposal_error_to_api_error(&error))?;
-    if outcome == ControlOutcome::Confirmation(Some(Confirmed)) {
-        return Ok(ConfirmConfigReply {
-            revision: revision.0,
-            ..ConfirmConfigReply::default()
-        });
-    }
-    let is_late = outcome == ControlOutcome::Confirmation(Some(Expired));
-    let why = if is_late {
-        "was not confirmed in time, and is rolled back"
-    } else {
-        "is not awaiting confirmation"
-    };
-    Err(refused(&format!(
-        "configuration {revision} {why}: see 'tandem show config history'"
-    )))
 }
 
 pub(crate) fn history_record(
@@ -144,33 +109,6 @@ pub(crate) fn config_change_row(change: &Change) -> ConfigChange {
     ConfigChange {
         line: change.edit.to_string(),
         disturbs: change.impact.to_string(),
-    }
-}
-
-/// Whether the newest commit still awaits confirmation or its rollback.
-pub(super) fn has_unconfirmed_commit(known: &ControlState) -> bool {
-    matches!(known.confirmation_state(), Some(Pending { .. } | Expired))
-}
-
-/// Fails if a user who may change only part of the configuration (`is_confined`) would confirm another user's pending
-/// commit, which may affect any part.
-pub(crate) fn check_may_confirm(
-    known: &ControlState,
-    by: &str,
-    is_confined: bool,
-) -> Result<(), ApiError> {
-    let is_restricted = is_confined && has_unconfirmed_commit(known);
-    let name = |author: &str| author.split(' ').next().map(str::to_owned);
-    let is_foreign = |record: &&ConfigRecord| name(&record.author) != name(by);
-    match known.config().filter(|it| is_restricted && is_foreign(it)) {
-        Some(record) => Err(ApiError::Denied {
-            reason: format!(
-                "the commit of {} awaits confirmation, and this request would confirm it: wait until it is confirmed \
-                 or rolled back",
-                record.author
-            ),
-        }),
-        None => Ok(()),
     }
 }
 

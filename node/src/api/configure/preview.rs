@@ -2,15 +2,18 @@
 //!
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
+use std::collections::HashSet;
+
 use config::edit::{MergeSide, diff, merge};
 use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
+use raft_state::ConfigRecord;
 use types::Revision;
 
 use super::history::{history_record, parse_config_record, validated_revision};
-use super::proposal::{apply_edits, config_change_rows, conflict_rows};
+use super::proposal::{apply_edits, config_change_rows, conflict_rows, credential_change_rows};
 use crate::process::format::refused;
 use crate::review::{lease_conflicts, review_config};
 use crate::status::NodeView;
@@ -23,7 +26,7 @@ pub(crate) fn preview_config(
     let revision = state.revision();
     let base = request.base.map_or(revision, Revision);
     let record = history_record(state, base)?;
-    let mut original = parse_config_record(record)?.with_secrets_masked();
+    let mut original = parse_masked(record)?;
     let mut reply = PreviewConfigReply {
         base: base.0,
         revision: revision.0,
@@ -34,14 +37,28 @@ pub(crate) fn preview_config(
         reply.text = apply_edits(parse_candidate(&reply.text)?, &request.edits)?;
     }
     if request.rebase && base != revision {
-        let newest = parse_config_record(history_record(state, revision)?)?.with_secrets_masked();
-        let ours = parse_candidate(&reply.text)?;
-        let merged = merge(&original, &ours, &newest, MergeSide::Ours);
+        let newest_record = history_record(state, revision)?;
+        let (ours, newest) = (parse_candidate(&reply.text)?, parse_masked(newest_record)?);
+        let winner = if request.prefer_running {
+            MergeSide::Theirs
+        } else {
+            MergeSide::Ours
+        };
+        let mut merged = merge(&original, &ours, &newest, winner);
+        let stored = diff(
+            &parse_config_record(record)?,
+            &parse_config_record(newest_record)?,
+        );
+        let stored: HashSet<_> = stored.iter().map(|it| it.edit.to_string()).collect();
+        merged.add_secret_conflicts(&original, &ours, winner, |line| stored.contains(line));
         reply.conflicts = conflict_rows(merged.conflicts);
         (reply.base, reply.text, original) =
             (revision.0, config::render(&merged.candidate), newest);
     }
+    let mut credentials = Vec::new();
     if let Ok(candidate) = config::parse(&reply.text) {
+        credentials = credential_change_rows(&original, &candidate);
+        reply.is_redundant = candidate.is_identical_to(&original);
         let changes = diff(&original, &candidate);
         reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
         reply.changes = config_change_rows(&changes);
@@ -57,9 +74,19 @@ pub(crate) fn preview_config(
         (reply.access, problems) = (found.access_changes, problems.with_problems(found.problems));
         let leases = &ctx.running_config.get().leases;
         problems = problems.with_problems(lease_conflicts(&valid, &ctx.identity.router, leases));
+        reply.access.extend(credentials);
     }
     reply.problems = problems.listed().iter().map(config_problem_row).collect();
     Ok(reply)
+}
+
+/// The configuration of `record` as clients see it: without its secrets, including those in comments.
+fn parse_masked(record: &ConfigRecord) -> Result<Candidate, ApiError> {
+    parse_config_record(&ConfigRecord {
+        text: mask_secrets(&record.text),
+        author: String::new(),
+        ..*record
+    })
 }
 
 fn parse_candidate(text: &str) -> Result<Candidate, ApiError> {

@@ -4,19 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Candidate;
-use config::edit::{Change, Conflict, Edit, conflicts, diff};
+use config::edit::{Change, Conflict, Edit, MergeSide, credential_changes, diff, merge, roll_back};
 use config::secrets::{SECRET_MASK, mask_secrets, unmask_secrets};
 use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
-use raft_state::{Checksum, ControlState};
-use types::Revision;
+use raft_state::{Checksum, ConfirmationState, ControlState};
+use types::{ClusterVersion, Revision};
 
-use super::history::{
-    check_comment, check_may_confirm, config_change_row, has_unconfirmed_commit, history_record,
-    parse_config_record,
+use super::confirmation::{
+    check_may_end_confirmation, is_same_user, unconfirmed_commit, unconfirmed_commit_error,
 };
+use super::history::{check_comment, config_change_row, history_record, parse_config_record};
 use crate::configuration::cache::ConfigCache;
-use crate::process::format::refused;
+use crate::configuration::rollback::rollback_text;
+use crate::process::format::{millis, refused};
 
 /// Maximum number of changes or conflicts in a reply, and of edits in a request.
 const MAX_LISTED_CHANGES: usize = 1_000;
@@ -32,6 +33,8 @@ pub(crate) struct CommitProposal {
     pub(crate) config_text: String,
     /// The committed control state at the time of the request.
     pub(crate) committed_state: Arc<ControlState>,
+    /// The revoked credentials that a rollback does not restore.
+    kept_credentials: Vec<String>,
     cache: ConfigCache,
 }
 
@@ -44,10 +47,13 @@ impl CommitProposal {
     ) -> Result<Self, ApiError> {
         let known = &*committed;
         check_comment(&commit.comment)?;
-        check_confirm_timeout(&commit, known)?;
-        check_may_confirm(known, author, commit.writable_config_paths.is_some())?;
+        check_confirm_timeout(&commit)?;
         check_base_revision_received(&commit, known)?;
         let base_revision = commit.base_revision.unwrap_or_else(|| known.revision());
+        if base_revision == known.revision() {
+            check_no_timer_runs(&commit, author, known)?;
+        }
+        let mut kept_credentials = Vec::new();
         let typed = std::mem::take(&mut commit.config_text);
         let sources = [
             !typed.is_empty(),
@@ -72,7 +78,9 @@ impl CommitProposal {
             if commit.comment.is_empty() {
                 commit.comment = format!("rollback to revision {}", record.revision.0);
             }
-            record.text.clone()
+            let rollback = rollback_text(known, base_revision, record);
+            kept_credentials = rollback.kept;
+            rollback.text
         } else if !commit.edit_commands.is_empty() {
             let base = parsed_revision(known, base_revision, &cache)?;
             apply_edits(base, &commit.edit_commands)?
@@ -80,13 +88,14 @@ impl CommitProposal {
             // If the base has left the history, use the running configuration: the commit should fail as stale, not for
             // missing secrets.
             let from = known.history().get(base_revision).or(known.config());
-            unmask_secrets(&typed, from.map_or("", |record| &record.text))
+            unmask(&typed, from.map_or("", |record| &record.text))
         };
         Ok(Self {
             commit,
             base_revision,
             config_text: config::text_for_cluster_version(text, known.cluster_version()),
             committed_state: committed,
+            kept_credentials,
             cache,
         })
     }
@@ -101,27 +110,100 @@ impl CommitProposal {
     /// Builds a reply that lists the commit's changes against its base revision. Fails if the author lacks permission
     /// for one of them.
     pub(crate) fn preview(&self) -> Result<CommitConfigReply, ApiError> {
-        let known = &self.committed_state;
-        let changes = parsed_revision(known, self.base_revision, &self.cache)
-            .map(|base| diff(&base, &self.parsed_config()));
-        let changes = match &self.commit.writable_config_paths {
-            None => changes.unwrap_or_default(),
-            Some(resources) => {
-                let changes = changes?;
-                let is_allowed =
-                    |change: &&Change| resources.iter().any(|it| change.edit.is_within(it));
-                if let Some(change) = changes.iter().find(|change| !is_allowed(change)) {
-                    let reason = format!(
-                        "'{}' is outside of what you may change: {}",
-                        change.edit,
-                        resources.join(", ")
-                    );
-                    return Err(ApiError::Denied { reason });
-                }
-                changes
-            }
+        let (known, next) = (&self.committed_state, self.parsed_config());
+        let base = match parsed_revision(known, self.base_revision, &self.cache) {
+            Ok(base) => base,
+            Err(error) if self.commit.writable_config_paths.is_some() => return Err(error),
+            Err(_) => return Ok(self.build_reply("valid", known, &[])),
         };
-        Ok(self.build_reply("valid", known, &changes))
+        let changes = diff(&base, &next);
+        if let Some(resources) = &self.commit.writable_config_paths {
+            let is_allowed =
+                |change: &&Change| resources.iter().any(|it| change.edit.is_within(it));
+            if let Some(change) = changes.iter().find(|change| !is_allowed(change)) {
+                let reason = format!(
+                    "'{}' is outside of what you may change: {}",
+                    change.edit,
+                    resources.join(", ")
+                );
+                return Err(ApiError::Denied { reason });
+            }
+        }
+        let mut kept = self.kept_credentials.clone();
+        kept.extend(self.revocations_despite_timer(&base, &next)?);
+        // A rollback of an unconfirmed commit must end its timer, even if it keeps all of its changes.
+        let ends_timer =
+            self.commit.commits_to_roll_back.is_some() && unconfirmed_commit(known).is_some();
+        Ok(CommitConfigReply {
+            access: credential_change_rows(&base, &next),
+            kept,
+            is_redundant: !ends_timer && next.is_identical_to(&base),
+            ..self.build_reply("valid", known, &changes)
+        })
+    }
+
+    /// What the automatic rollback of this commit would keep, if it has a timer.
+    fn revocations_despite_timer(
+        &self,
+        base: &Candidate,
+        next: &Candidate,
+    ) -> Result<Vec<String>, ApiError> {
+        if self.commit.confirm_within.is_none() {
+            return Ok(Vec::new());
+        }
+        let kept = roll_back(base, core::iter::once(next.clone()), true).kept;
+        // Either node may commit the rollback, and a build of version 17 restores the whole previous text.
+        if !kept.is_empty() && self.committed_state.cluster_version() < ClusterVersion::V18 {
+            return Err(refused(
+                "this commit revokes a credential, which its automatic rollback could revive until the upgrade is \
+                 finalized; nothing was changed. Commit the revocation without a timer",
+            ));
+        }
+        Ok(kept)
+    }
+
+    /// The reply to a repeated request whose first attempt has made the revision after its base.
+    ///
+    /// Another request of the same user with the same text, comment and timer would match too, and has the same effect.
+    pub(crate) fn reply_of_first_attempt(
+        &self,
+        known: &ControlState,
+        author: &str,
+    ) -> Option<CommitConfigReply> {
+        let commit = Some(&self.commit).filter(|it| it.is_repeat && !it.dry_run)?;
+        let record = known
+            .history()
+            .get(Revision(self.base_revision.0.checked_add(1)?))?;
+        let annotation = known.annotations().for_commit(record);
+        let (comment, confirmation) =
+            annotation.map_or(("", None), |it| (it.comment.as_str(), it.confirmation));
+        let deadline = commit
+            .confirm_within
+            .map(|it| record.at_unix_ms.saturating_add(millis(it)));
+        let has_same_timer = match confirmation {
+            Some(ConfirmationState::Pending { until_unix_ms }) => deadline == Some(until_unix_ms),
+            ended => ended.is_some() == deadline.is_some(),
+        };
+        let is_own = has_same_timer
+            && comment == commit.comment
+            && is_same_user(&record.author, author)
+            && record.text == self.config_text;
+        let is_newest = record.revision == known.revision();
+        let is_open = is_newest && matches!(confirmation, Some(ConfirmationState::Pending { .. }));
+        let sequel = if confirmation == Some(ConfirmationState::Expired) {
+            Some("It was not confirmed in time, and is rolled back.".to_owned())
+        } else {
+            (!is_newest)
+                .then(|| format!("Revision {} has been committed since.", known.revision().0))
+        };
+        Some(CommitConfigReply {
+            outcome: "committed".to_owned(),
+            revision: record.revision.0,
+            confirm_by_unix_ms: deadline.filter(|_| is_open),
+            impact: sequel.into_iter().collect(),
+            is_redundant: false,
+            ..is_own.then(|| self.preview().ok())??
+        })
     }
 
     /// Builds the reply to a commit with an outdated base revision: the changes committed since then, and the conflicts
@@ -129,16 +211,18 @@ impl CommitProposal {
     pub(crate) fn outdated_base_reply(&self, known: &ControlState) -> CommitConfigReply {
         let trees = [self.base_revision, known.revision()]
             .map(|revision| parsed_revision(known, revision, &self.cache));
-        let (changes, conflicts) = match trees {
-            [Ok(base), Ok(running)] => (
-                diff(&base, &running),
-                conflicts(&base, &self.parsed_config(), &running),
-            ),
+        let (changes, conflicts, is_redundant) = match trees {
+            [Ok(base), Ok(running)] => {
+                let merged = merge(&base, &self.parsed_config(), &running, MergeSide::Ours);
+                let is_redundant = merged.candidate.is_identical_to(&running);
+                (diff(&base, &running), merged.conflicts, is_redundant)
+            }
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
         CommitConfigReply {
             since: commits_since(known, self.base_revision),
             conflicts: conflict_rows(conflicts),
+            is_redundant,
             ..self.build_reply("stale", known, &changes)
         }
     }
@@ -173,6 +257,15 @@ pub(super) fn config_change_rows(changes: &[Change]) -> Vec<ConfigChange> {
     listed.map(config_change_row).collect()
 }
 
+pub(super) fn credential_change_rows(old: &Candidate, new: &Candidate) -> Vec<String> {
+    let mut rows = credential_changes(old, new);
+    if rows.len() > MAX_LISTED_CHANGES {
+        rows.truncate(MAX_LISTED_CHANGES);
+        rows.push("Further changes of credentials are not listed.".to_owned());
+    }
+    rows
+}
+
 pub(super) fn conflict_rows(conflicts: Vec<Conflict>) -> Vec<ConfigConflict> {
     let listed = conflicts.into_iter().take(MAX_LISTED_CHANGES);
     let rows = listed.map(|it| ConfigConflict {
@@ -197,6 +290,19 @@ fn parsed_revision(
     )
 }
 
+/// Restores in `typed` the secrets and the comments that the displayed form of `stored` hides.
+fn unmask(typed: &str, stored: &str) -> String {
+    let text = unmask_secrets(typed, stored);
+    if typed.contains(SECRET_MASK)
+        && stored.contains('#')
+        && let (Ok(mut tree), Ok(stored)) = (config::parse(&text), config::parse(stored))
+        && tree.restore_masked_comments(&stored)
+    {
+        return config::render(&tree);
+    }
+    text
+}
+
 fn check_base_revision_received(
     commit: &CommitParams,
     known: &ControlState,
@@ -214,21 +320,31 @@ fn check_base_revision_received(
     }
 }
 
-fn check_confirm_timeout(commit: &CommitParams, known: &ControlState) -> Result<(), ApiError> {
-    let Some(timeout) = commit.confirm_within else {
-        return Ok(());
-    };
-    if !CONFIRM_TIMEOUT_RANGE.contains(&timeout) {
+fn check_confirm_timeout(commit: &CommitParams) -> Result<(), ApiError> {
+    if commit
+        .confirm_within
+        .is_some_and(|it| !CONFIRM_TIMEOUT_RANGE.contains(&it))
+    {
         return Err(refused(
             "the confirmation timeout must be between one second and one day",
         ));
     }
-    if has_unconfirmed_commit(known) {
-        return Err(refused(
-            "the running configuration is itself unconfirmed: confirm it or roll it back first",
-        ));
-    }
     Ok(())
+}
+
+/// Refuses a commit on an unconfirmed revision, which it would make permanent. Only a plain rollback may follow one.
+fn check_no_timer_runs(
+    commit: &CommitParams,
+    author: &str,
+    known: &ControlState,
+) -> Result<(), ApiError> {
+    check_may_end_confirmation(known, author, commit.writable_config_paths.is_some())?;
+    let undoes_it =
+        commit.commits_to_roll_back.is_some_and(|it| it > 0) && commit.confirm_within.is_none();
+    match unconfirmed_commit(known) {
+        Some(record) if !undoes_it && !commit.dry_run => Err(unconfirmed_commit_error(record)),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Applies the edit `lines` to `tree` and renders the result. Errors cite a line by number, because it may contain a
@@ -239,12 +355,17 @@ pub(crate) fn apply_edits(mut tree: Candidate, lines: &[String]) -> Result<Strin
             "more than {MAX_LISTED_CHANGES} edits are too many: send the whole text"
         )));
     }
-    for (number, line) in (1..).zip(lines) {
-        let wrong = |why: String| refused(&format!("edit {number}: {why}"));
-        let edit = Edit::read(line).map_err(|error| wrong(error.to_string()))?;
-        tree.apply(&edit)
-            .map_err(|error| wrong(error.to_string()))?;
-    }
+    let wrong = |index: usize, why: String| refused(&format!("edit {}: {why}", index + 1));
+    let read = |(index, line): (usize, &String)| {
+        Edit::read(line).map_err(|error| wrong(index, error.to_string()))
+    };
+    let edits: Vec<_> = lines
+        .iter()
+        .enumerate()
+        .map(read)
+        .collect::<Result<_, _>>()?;
+    tree.apply_all(&edits)
+        .map_err(|(index, error)| wrong(index, error.to_string()))?;
     Ok(config::render(&tree))
 }
 

@@ -17,7 +17,8 @@ pub enum ConfigureCommand {
     /// across restarts: the `configuration` file in node.toml is used only by a cluster that has no
     /// configuration yet.
     #[command(after_help = "Exit status:
-  0 committed   1 nothing was changed: not valid, not readable, frozen, or no leader with a quorum
+  0 committed, or identical to the running configuration
+  1 nothing was changed: not valid, not readable, frozen, or no leader with a quorum
   2 usage   3 not reachable   4 not permitted
   6 nothing was changed: the base revision is stale; the later commits are listed
   7 outcome unknown: check `tandem show config` before retrying
@@ -31,8 +32,16 @@ Examples:
   tandem configure commit site.conf --json | jq '{outcome, revision}'")]
     Commit(CommitArgs),
     /// Confirm a commit made with --confirmed, cancelling its automatic rollback.
-    #[command(after_help = "Examples:\n  tandem configure confirm")]
-    Confirm(RequestOptions),
+    #[command(after_help = "Examples:
+  tandem configure confirm 7   refused unless revision 7 awaits confirmation
+  tandem configure confirm     confirm your own commit")]
+    Confirm {
+        /// Revision to confirm. Without it, another user's commit is confirmed only if it is the only timed one in the history.
+        revision: Option<u64>,
+        /// Options common to all requests.
+        #[command(flatten)]
+        options: RequestOptions,
+    },
     /// Roll back to an earlier configuration.
     #[command(after_help = "Examples:
   tandem configure rollback              restore the previous configuration
@@ -69,9 +78,9 @@ impl ConfigureCommand {
     pub(crate) const fn options(&self) -> &RequestOptions {
         match self {
             Self::Commit(CommitArgs { how, .. }) | Self::Rollback { how, .. } => &how.options,
-            Self::Confirm(options) | Self::Compare { options, .. } | Self::Schema(options) => {
-                options
-            }
+            Self::Confirm { options, .. }
+            | Self::Compare { options, .. }
+            | Self::Schema(options) => options,
         }
     }
 }
@@ -102,7 +111,7 @@ pub struct CommitOptions {
         hide_default_value = true
     )]
     pub comment: String,
-    /// Roll back unless confirmed, or followed by another commit, within this many minutes (or 30s, 2h).
+    /// Roll back unless confirmed within this many minutes (or 30s, 2h). Other commits are refused meanwhile.
     #[arg(long, value_name = "MINUTES", value_parser = parse_minutes)]
     pub confirmed: Option<Duration>,
     /// Validate on both nodes and show the changes and their impact, without committing.

@@ -67,7 +67,12 @@ pub(super) enum ShellCommand {
     /// Make the candidate the running configuration: commit confirmed 5 comment "new provider".
     Commit(CommitOptions),
     /// Confirm a commit to cancel its automatic rollback: confirm.
-    Confirm(RequestOptions),
+    Confirm {
+        /// Revision to confirm. Defaults to the last timed commit of this shell, or else to your own.
+        revision: Option<u64>,
+        #[command(flatten)]
+        options: RequestOptions,
+    },
     /// Roll back a number of commits: rollback 1.
     Rollback {
         /// Number of commits to go back, as listed by 'show config history'.
@@ -217,6 +222,16 @@ impl Shell {
 
     #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
     async fn run_command(&mut self, verb: ShellCommand, line: &ShellLine) -> LineResult {
+        // These commands make commits of their own, which a later `confirm` may mean.
+        if matches!(
+            verb,
+            ShellCommand::Rollback { .. } | ShellCommand::Peer(_) | ShellCommand::Tunnel(_)
+        ) && line.words.iter().any(|it| {
+            it.trim_start_matches("--")
+                .eq_ignore_ascii_case("confirmed")
+        }) {
+            self.timed_revision = None;
+        }
         match verb {
             ShellCommand::Show(command) => Ok(show_with_exit_status(&command).await?),
             ShellCommand::Request(command) => Ok(request(&command).await?.into()),
@@ -250,8 +265,11 @@ impl Shell {
                 Ok(delete_sessions(&args).await?)
             }
             ShellCommand::Commit(how) => self.commit(how).await,
-            ShellCommand::Confirm(options) => {
-                Ok(configure(&ConfigureCommand::Confirm(options)).await?)
+            ShellCommand::Confirm { revision, options } => {
+                let revision = revision.or(self.timed_revision);
+                let done = configure(&ConfigureCommand::Confirm { revision, options }).await?;
+                self.timed_revision = None;
+                Ok(done)
             }
             ShellCommand::Rollback { back, how } => {
                 Ok(configure(&ConfigureCommand::Rollback { back, how }).await?)

@@ -1,11 +1,11 @@
 //! The shell's candidate configuration and its base revision: commit, merge, compare, import and export.
 
+use std::collections::HashSet;
 use std::path::Path;
 
 use config::Candidate;
-use config::edit::{Conflict, Edit, MergeSide, diff, merge};
-use config::schema::Leaf;
-use config::secrets::{SECRET_MASK, unmask_secrets};
+use config::edit::{MergeSide, diff, merge};
+use config::secrets::unmask_secrets;
 use proto::ops::{CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest};
 use serde_json::json;
 
@@ -30,6 +30,8 @@ pub(super) struct ConfigDraft {
     base: u64,
     original: Candidate,
     pub(super) candidate: Candidate,
+    /// Whether a commit of this draft has had an unknown outcome.
+    may_be_committed: bool,
 }
 
 impl ConfigDraft {
@@ -48,30 +50,32 @@ impl ConfigDraft {
             base: running.revision,
             candidate: original.clone(),
             original,
+            may_be_committed: false,
         })
     }
 
-    /// The secrets that both this draft and a commit up to `revision` have changed. The node is queried, because
+    /// The edit lines of the commits up to `revision`, if this draft changes a secret. The node is queried, because
     /// fetched configurations hide the values of secrets.
-    async fn conflicting_secrets(
+    async fn committed_edits(
         &self,
         socket: &Path,
         revision: u64,
-    ) -> Result<Vec<(config::edit::Path, &'static Leaf)>, Failure> {
-        let changes = diff(&self.original, &self.candidate).into_iter();
-        let mut typed: Vec<_> = changes.map(|it| it.edit).collect();
-        typed.retain(|edit| matches!(edit, Edit::Set(path, leaf, _) if (leaf.kind.is_secret() || leaf.kind.is_url()) && self.original.values(path, leaf).iter().any(|it| it.contains(SECRET_MASK))));
-        if !typed.is_empty() {
-            let request = CompareConfigRequest {
-                old: Some(self.base),
-                new: Some(revision),
-            };
-            let client = Client::connect(socket, None).await?;
-            let theirs = client.call(request).await?.changes;
-            typed.retain(|edit| theirs.iter().any(|change| change.line == edit.to_string()));
+    ) -> Result<HashSet<String>, Failure> {
+        let changes = diff(&self.original, &self.candidate);
+        if !changes
+            .iter()
+            .filter_map(|it| it.edit.leaf())
+            .any(|it| it.kind.is_secret() || it.kind.is_url())
+        {
+            return Ok(HashSet::new());
         }
-        let setting = |edit: &Edit| Some((edit.path().clone(), edit.leaf()?));
-        Ok(typed.iter().filter_map(setting).collect())
+        let request = CompareConfigRequest {
+            old: Some(self.base),
+            new: Some(revision),
+        };
+        let client = Client::connect(socket, None).await?;
+        let changes = client.call(request).await?.changes;
+        Ok(changes.into_iter().map(|it| it.line).collect())
     }
 
     /// Lists the edits from the base revision to the candidate, and the resulting changes in network access. With
@@ -109,7 +113,7 @@ impl ConfigDraft {
     }
 
     pub(super) fn is_modified(&self) -> bool {
-        self.candidate != self.original
+        !self.candidate.is_identical_to(&self.original)
     }
 }
 
@@ -156,16 +160,23 @@ impl Shell {
         }
         let mut request = commit_request_from_options(&how);
         (request.text, request.base) = (text, Some(draft.base));
-        let reply = send_commit(request, &how).await?;
+        request.is_repeat = draft.may_be_committed;
+        let reply = send_commit(request, &how).await;
+        draft.may_be_committed |= matches!(reply, Err(Failure::OutcomeUnknown { .. }));
+        let reply = reply?;
         let stale_hint = "Your changes are kept: run 'update' to merge them";
         let mut done = commit_output(&reply, CANDIDATE_LABEL_IN_MESSAGES, &how, stale_hint)?;
-        if reply.outcome == "committed" {
+        if matches!(reply.outcome.as_str(), "committed" | "unchanged") {
             let candidate = draft.candidate.with_secrets_masked();
             *draft = ConfigDraft {
                 base: reply.revision,
                 original: candidate.clone(),
                 candidate,
+                may_be_committed: false,
             };
+        }
+        if reply.outcome == "committed" && how.confirmed.is_some() {
+            self.timed_revision = Some(reply.revision);
         }
         if problems.warning_count() > 0 {
             done.output.err += &validate::text_report(name, true, &problems);
@@ -177,35 +188,24 @@ impl Shell {
     pub(super) async fn rebase_draft(&mut self, winner: Option<&str>) -> LineResult {
         let (socket, running) = (self.socket.clone(), ConfigDraft::fetch(&self.socket).await?);
         let draft = self.draft().await?;
-        let secrets = draft.conflicting_secrets(&socket, running.base).await?;
+        let committed = draft.committed_edits(&socket, running.base).await?;
         let side = if winner == Some("mine") {
             MergeSide::Ours
         } else {
             MergeSide::Theirs
         };
         let mut merged = merge(&draft.original, &draft.candidate, &running.original, side);
-        for (path, leaf) in secrets {
-            let [base, ours, theirs] =
-                [SECRET_MASK, "(a new secret)", "(a new secret)"].map(str::to_owned);
-            merged.conflicts.push(Conflict {
-                path: format!("{path} {}", leaf.name),
-                base,
-                ours,
-                theirs,
-            });
-            if side == MergeSide::Theirs {
-                let keep_theirs = Edit::Set(path, leaf, SECRET_MASK.to_owned());
-                let candidate = &mut merged.candidate;
-                candidate.apply(&keep_theirs).map_err(command_error)?;
-            }
-        }
+        merged.add_secret_conflicts(&draft.original, &draft.candidate, side, |it| {
+            committed.contains(it)
+        });
         if winner.is_none() && !merged.conflicts.is_empty() {
             let conflicts = merged.conflicts.into_iter();
             let rows = conflicts.map(|it| [it.path, it.base, it.ours, it.theirs]);
             let table =
                 Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(RowLimit::All);
             return Err(command_error(format!(
-                "conflicting changes: run 'update mine' or 'update theirs'\n{}",
+                "conflicting changes: run 'update mine' or 'update theirs' to take one side in all of them. Changes at \
+                 different places of the policy conflict if together they could allow more than either\n{}",
                 table.trim_end()
             )));
         }
@@ -267,11 +267,14 @@ impl Shell {
         // The file may be an export of this candidate, so restore the secrets that are not committed yet.
         let typed = config::render(&self.draft().await?.candidate);
         let tree = config::parse(&unmask_secrets(&read_configuration(file)?, &typed));
-        let tree = tree.map_err(|problems| {
+        let mut tree = tree.map_err(|problems| {
             command_error(validate::text_report(file, false, &problems.into()).trim_end())
         })?;
         self.block_stack.clear();
         let draft = self.draft().await?;
+        if is_json(file) {
+            tree.adopt_comments(&draft.candidate);
+        }
         draft.candidate = tree;
         let changes = diff(&draft.original, &draft.candidate).len();
         success_message(format!(

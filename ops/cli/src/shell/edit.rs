@@ -270,12 +270,25 @@ impl Shell {
             Some("after") => {
                 MoveTarget::After(parse_keys_of_other_list_entry(&found, words, used + 1)?)
             }
+            Some("to") => MoveTarget::To(parse_keys_of_other_list_entry(&found, words, used + 1)?),
             _ => {
                 return Err(PathError::unknown_keyword(words, used, MOVE_POSITION_KEYWORDS).into());
             }
         };
         expect_list_entry(&found)?;
-        self.apply(&Edit::Move(found.path, target)).await
+        let candidate = &mut self.draft().await?.candidate;
+        let loses_secrets = matches!(target, MoveTarget::To(_))
+            && candidate
+                .render_flat_at(&found.path, "set")
+                .is_ok_and(|it| it.contains(&format!(" {}", config::secrets::SECRET_MASK)));
+        candidate
+            .apply(&Edit::Move(found.path, target))
+            .map_err(command_error)?;
+        success_message(if loses_secrets {
+            "Committed secrets were not moved: set new ones.\n"
+        } else {
+            ""
+        })
     }
 
     pub(super) async fn copy_generated_to_candidate(&mut self, words: &[String]) -> LineResult {
@@ -322,7 +335,7 @@ impl Shell {
 }
 
 /// The position keywords of the `move` command.
-pub(super) const MOVE_POSITION_KEYWORDS: [&str; 4] = ["first", "last", "before", "after"];
+pub(super) const MOVE_POSITION_KEYWORDS: [&str; 5] = ["first", "last", "before", "after", "to"];
 
 /// The block and the index at which the path after a command word starts: the root for `config` and `authority`, or else `here`.
 pub(super) fn path_operand_start(here: Path, words: &[String]) -> (Path, usize) {

@@ -28,6 +28,12 @@ impl View for CommitConfigReply {
                 format!("The configuration is valid, based on {base}. Nothing was committed.\n");
             return [commit_preview(self), restart.collect(), verdict].concat();
         }
+        if self.outcome == "unchanged" {
+            return format!(
+                "{}The configuration is identical to revision {revision}. No revision was made, and no timer was started.\n",
+                format_kept_credentials(self)
+            );
+        }
         let runs = if self.in_force {
             "has applied it"
         } else {
@@ -55,7 +61,7 @@ impl View for CommitConfigReply {
         if let Some(until) = self.confirm_by_unix_ms {
             let _infallible = writeln!(
                 lines,
-                "It will be rolled back on {} unless it is confirmed: 'tandem configure confirm'.",
+                "It will be rolled back on {} unless it is confirmed: 'tandem configure confirm {revision}'.",
                 format_date(until)
             );
         }
@@ -102,7 +108,19 @@ fn commit_preview(reply: &CommitConfigReply) -> String {
     let sentences = sentences.flat_map(|sentence| [sentence, "\n"]);
     format_changes(reply, "Changes")
         + &format_access_changes(&reply.access, "")
+        + &format_kept_credentials(reply)
         + &sentences.collect::<String>()
+}
+
+fn format_kept_credentials(reply: &CommitConfigReply) -> String {
+    if reply.kept.is_empty() {
+        return String::new();
+    }
+    let lines = reply.kept.iter().flat_map(|it| ["  ", it, "\n"]);
+    format!(
+        "A rollback revives no credential:\n{}",
+        lines.collect::<String>()
+    )
 }
 
 /// Formats the network access that a configuration change grants and revokes. Each line starts with `prefix`.

@@ -49,6 +49,10 @@ pub fn run(data: &[u8]) {
     if let Ok(candidate) = parse(&text) {
         let shown = render(&candidate);
         assert_eq!(parse(&shown).as_ref(), Ok(&candidate), "{shown}");
+        assert!(
+            parse(&shown).is_ok_and(|it| it.is_identical_to(&candidate)),
+            "{shown}"
+        );
         assert_eq!(candidate.validate().ok(), valid);
     }
     assert!(

@@ -83,8 +83,7 @@ impl BranchBlocks {
         beside: &[LocatedText],
         new_index: impl FnOnce(Option<usize>) -> usize,
     ) {
-        let is_movable = keys != beside && !self.is_for_branch(&RULE);
-        if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
+        if let Some(block) = (keys != beside).then(|| self.take(keys)).flatten() {
             let index = new_index(self.position(beside));
             self.insert(index.min(self.blocks.len()), block);
         }

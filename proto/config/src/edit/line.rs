@@ -28,12 +28,13 @@ impl Edit {
         } = Path::default().resolve_words(&words)?;
         let rest = words.get(tokens_used..).unwrap_or_default();
         if moves {
-            let usage = "move takes a list entry, then first, last, before KEY or after KEY";
+            let usage =
+                "move takes a list entry, then first, last, before KEY, after KEY or to KEY";
             return match (
                 final_item,
                 parse_move_target(rest, path.branch().keys.len()),
             ) {
-                (PathEnd::Block, Some(target)) => Ok(Self::Move(path, target)),
+                (PathEnd::Block, Some(target)) => checked_move(path, target, tokens_used + 1),
                 _ => Err(misread(tokens_used, usage)),
             };
         }
@@ -67,6 +68,17 @@ impl Edit {
     }
 }
 
+/// Checks the new keys of a move, which start at the token `index`, and gives them their standard spelling.
+fn checked_move(path: Path, mut target: MoveTarget, index: usize) -> Result<Edit, PathError> {
+    if let MoveTarget::To(keys) = &mut target {
+        for (leaf, key) in path.branch().keys.iter().zip(keys) {
+            PathError::check_leaf_value(leaf, key, index)?;
+            *key = leaf.standard_spelling(key).into_owned();
+        }
+    }
+    Ok(Edit::Move(path, target))
+}
+
 fn parse_move_target(words: &[String], key_count: usize) -> Option<MoveTarget> {
     let (word, keys) = words.split_first().filter(|_| key_count > 0)?;
     match word.to_ascii_lowercase().as_str() {
@@ -74,6 +86,7 @@ fn parse_move_target(words: &[String], key_count: usize) -> Option<MoveTarget> {
         "last" if keys.is_empty() => Some(MoveTarget::Last),
         "before" if keys.len() == key_count => Some(MoveTarget::Before(keys.to_vec())),
         "after" if keys.len() == key_count => Some(MoveTarget::After(keys.to_vec())),
+        "to" if keys.len() == key_count => Some(MoveTarget::To(keys.to_vec())),
         _ => None,
     }
 }
@@ -88,6 +101,7 @@ mod tests {
             "config authority tenant guest",
             "delete config authority tenant guest",
             "move config authority tenant guest last",
+            "move config authority firewall rule 20 to 5",
             "move config authority router r service-route s next-hop a x before a y",
             "config authority report r graph g series \"Service Area\"",
             "delete config authority report r graph g series",
@@ -104,6 +118,7 @@ mod tests {
             "delete config",
             "move first",
             "move authority first",
+            "move authority firewall rule 20 to top",
             "move authority tenant a before",
             "authority tenant",
             "authority tenant a b",

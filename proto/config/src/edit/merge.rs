@@ -1,13 +1,22 @@
 //! Three-way merge of two candidates with a common base.
 //!
-//! They conflict if both set a leaf to different values, one changes a block that the other deletes, or both
-//! reorder a list differently. The result is not validated.
+//! Each leaf, new entry and numbered rule comes whole from one side, and it is a conflict if both sides changed it
+//! differently. Changes at different places can also combine into access that neither side allows. So the policy changes
+//! of both sides conflict as a whole, unless [`effect`] shows that they are independent. The result is not validated.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod comments;
+mod effect;
+mod numbered;
 
-use super::{Change, Edit, MoveTarget, Path, diff};
-use crate::candidate::Candidate;
-use crate::schema::Leaf;
+use std::collections::{HashMap, HashSet};
+
+use super::{Edit, Path, diff};
+use crate::candidate::{Block, Candidate, LocatedText};
+use crate::schema::authority::AUTHORITY;
+use crate::schema::{Branch, Item, Leaf};
+use crate::secrets::{SECRET_MASK, mask_if_secret};
+use effect::Effect;
+use numbered::is_numbered;
 
 /// The side of a three-way merge that wins a conflict.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -18,17 +27,65 @@ pub enum MergeSide {
     Theirs,
 }
 
+impl MergeSide {
+    const fn other(self) -> Self {
+        match self {
+            Self::Ours => Self::Theirs,
+            Self::Theirs => Self::Ours,
+        }
+    }
+}
+
 /// The result of a merge.
 #[derive(Clone, Debug)]
 pub struct Merged {
-    /// The committed configuration (theirs) with the candidate's changes (ours) applied.
+    /// The changes of both sides, with the winner's version in each conflict.
     pub candidate: Candidate,
-    /// The conflicts, in each of which one side's change was discarded.
+    /// The conflicts, ordered by path.
     pub conflicts: Vec<Conflict>,
 }
 
-/// A leaf, block or list order that both sides of a merge changed, with its content in all three versions. Secrets are
-/// hidden.
+impl Merged {
+    /// Completes a merge of configurations with hidden secrets, in which a secret that the other side has replaced looks
+    /// unchanged. `is_committed` tells whether the commits since `base` have an edit that is displayed as the given line.
+    pub fn add_secret_conflicts(
+        &mut self,
+        base: &Candidate,
+        ours: &Candidate,
+        winner: MergeSide,
+        is_committed: impl Fn(&str) -> bool,
+    ) {
+        for change in diff(base, ours) {
+            let Edit::Set(path, leaf, _) = &change.edit else {
+                continue;
+            };
+            let is_hidden = (leaf.kind.is_secret() || leaf.kind.is_url())
+                && base
+                    .values(path, leaf)
+                    .iter()
+                    .any(|it| it.contains(SECRET_MASK));
+            if !is_hidden || !is_committed(&change.edit.to_string()) {
+                continue;
+            }
+            let [base, ours, theirs] =
+                [SECRET_MASK, "(a new secret)", "(a new secret)"].map(str::to_owned);
+            self.conflicts.push(Conflict {
+                path: format!("{path} {}", leaf.name),
+                base,
+                ours,
+                theirs,
+            });
+            if winner == MergeSide::Theirs && self.candidate.has_block_at(path) {
+                let _infallible =
+                    self.candidate
+                        .apply(&Edit::Set(path.clone(), leaf, SECRET_MASK.to_owned()));
+            }
+        }
+    }
+}
+
+/// A leaf, block or list order in which the merge takes the winner's version, with its content in all three versions.
+/// Secrets are hidden.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Conflict {
     /// The path of the conflicting leaf, block or list.
@@ -41,210 +98,299 @@ pub struct Conflict {
     pub theirs: String,
 }
 
-/// The conflicts between the changes that `ours` and `theirs` have made to `base`.
-pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<Conflict> {
-    let their_edits = edits_since_base(base, theirs);
-    let index = EditIndex::from_edits(&their_edits);
-    let conflicting = edits_since_base(base, ours)
-        .into_iter()
-        .filter_map(|edit| index.conflict_with(&edit));
-    let places: BTreeMap<_, _> = conflicting
-        .map(|(path, leaf)| (display_path(&path, leaf), (path, leaf)))
-        .collect();
-    let conflict = |(name, (path, leaf))| {
-        let [base, ours, theirs] =
-            [base, ours, theirs].map(|side| describe_side_of_conflict(side, base, &path, leaf));
-        Conflict {
-            path: name,
-            base,
-            ours,
-            theirs,
-        }
+/// Combines the changes from `base` to `ours` and to `theirs`. `winner` decides conflicts. With either winner, the
+/// result admits no flow that neither side admits.
+pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: MergeSide) -> Merged {
+    let roots = Versions { base, ours, theirs }.map(|it| Some(&it.config));
+    let run = |is_policy_contested| {
+        let mut merger = Merger {
+            winner,
+            is_policy_contested,
+            base_authority: base.config.block(&AUTHORITY),
+            effects: Vec::new(),
+            has_policy_conflict: false,
+            conflicts: Vec::new(),
+        };
+        let config = merger.merge_content(&theirs.config, roots, &Path::default());
+        (config, merger)
     };
-    let orders = list_order_conflicts(base, ours, theirs).into_iter();
-    let orders = orders.map(|(path, entry)| {
-        let [base, ours, theirs] = [base, ours, theirs].map(|side| {
-            let entries = keys_of_containing_list(side, &entry);
-            let entries: Vec<_> = entries.iter().map(|keys| keys.join(" ")).collect();
-            entries.join(", ")
-        });
-        Conflict {
+    let (mut config, mut merger) = run(false);
+    if merger.has_policy_conflict || !effect::are_independent(&merger.effects) {
+        (config, merger) = run(true);
+    }
+    comments::merge_comments(&mut config, roots);
+    let mut conflicts = merger.conflicts;
+    conflicts.sort_by(|one, other| one.path.cmp(&other.path));
+    Merged {
+        candidate: Candidate { config },
+        conflicts,
+    }
+}
+
+/// One item in the base and in both sides.
+#[derive(Clone, Copy)]
+struct Versions<T> {
+    base: T,
+    ours: T,
+    theirs: T,
+}
+
+type BlockVersions<'a> = Versions<Option<&'a Block>>;
+
+impl<T> Versions<T> {
+    fn map<U>(self, mut convert: impl FnMut(T) -> U) -> Versions<U> {
+        Versions {
+            base: convert(self.base),
+            ours: convert(self.ours),
+            theirs: convert(self.theirs),
+        }
+    }
+
+    const fn each_ref(&self) -> Versions<&T> {
+        Versions {
+            base: &self.base,
+            ours: &self.ours,
+            theirs: &self.theirs,
+        }
+    }
+
+    const fn of(&self, side: MergeSide) -> &T {
+        match side {
+            MergeSide::Ours => &self.ours,
+            MergeSide::Theirs => &self.theirs,
+        }
+    }
+}
+
+impl<T: PartialEq> Versions<T> {
+    /// The side that has the change, if the other one is as in the base.
+    fn only_changed_side(&self) -> Option<MergeSide> {
+        if self.ours == self.base {
+            Some(MergeSide::Theirs)
+        } else {
+            (self.theirs == self.base).then_some(MergeSide::Ours)
+        }
+    }
+}
+
+/// One pass over the three trees.
+struct Merger<'a> {
+    winner: MergeSide,
+    /// Whether every change of the policy is a conflict, so that the winner's policy stays whole.
+    is_policy_contested: bool,
+    base_authority: Option<&'a Block>,
+    /// The policy changes that only one side has.
+    effects: Vec<(MergeSide, Effect<'a>)>,
+    has_policy_conflict: bool,
+    conflicts: Vec<Conflict>,
+}
+
+impl<'a> Merger<'a> {
+    /// Selects the side to take at a place where the sides differ. `author` is `None` if both have changed it.
+    fn decide(
+        &mut self,
+        author: Option<MergeSide>,
+        effect: Effect<'a>,
+        describe: impl FnOnce() -> (String, Versions<String>),
+    ) -> MergeSide {
+        let is_contested = self.is_policy_contested && effect.may_admit();
+        if let Some(side) = author.filter(|_| !is_contested) {
+            self.effects
+                .extend(effect.may_admit().then_some((side, effect)));
+            return side;
+        }
+        self.has_policy_conflict |= effect.may_admit();
+        let (path, Versions { base, ours, theirs }) = describe();
+        self.conflicts.push(Conflict {
             path,
             base,
             ours,
             theirs,
-        }
-    });
-    places.into_iter().map(conflict).chain(orders).collect()
-}
-
-/// The lists that both sides have reordered differently, by name, each with the path of one of its entries.
-fn list_order_conflicts(
-    base: &Candidate,
-    ours: &Candidate,
-    theirs: &Candidate,
-) -> BTreeMap<String, Path> {
-    let moved = |side| {
-        let moves = edits_since_base(base, side)
-            .into_iter()
-            .filter(|edit| matches!(edit, Edit::Move(..)));
-        moves
-            .map(|edit| (list_order_conflict_path(edit.path()), edit.path().clone()))
-            .collect::<BTreeMap<_, _>>()
-    };
-    let (mut lists, their_lists) = (moved(ours), moved(theirs));
-    lists.retain(|name, entry| {
-        let [mut one, mut other] = [ours, theirs].map(|side| keys_of_containing_list(side, entry));
-        one.retain(|keys| other.contains(keys));
-        other.retain(|keys| one.contains(keys));
-        their_lists.contains_key(name) && one != other
-    });
-    lists
-}
-
-fn list_order_conflict_path(entry: &Path) -> String {
-    format!("{} {} (order)", parent_path(entry), entry.branch().name)
-}
-
-/// The keys of all entries in the list of `entry`, in their order.
-fn keys_of_containing_list(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
-    side.list_entry_keys(&parent_path(entry), entry.branch())
-}
-
-fn parent_path(path: &Path) -> Path {
-    path.prefix(path.steps().len().saturating_sub(1))
-}
-
-/// Applies the changes from `base` to `ours` to a copy of `theirs`. `winner` decides conflicts.
-pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: MergeSide) -> Merged {
-    let their_edits = edits_since_base(base, theirs);
-    let index = EditIndex::from_edits(&their_edits);
-    let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
-    let orders = list_order_conflicts(base, ours, theirs);
-    for edit in edits_since_base(base, ours) {
-        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_order_conflict_path(entry)))
-        {
-            continue;
-        }
-        let conflicting = index.conflict_with(&edit);
-        let is_restored =
-            path_and_ancestors(edit.path()).any(|path| restored.contains(&path.to_string()));
-        if is_restored || conflicting.is_some() && winner == MergeSide::Theirs {
-            continue;
-        }
-        // A block that `theirs` has deleted is restored whole, not just with the changes of `ours`.
-        let gone = conflicting.and_then(|(path, leaf)| {
-            Some((ours.find(&path).ok().filter(|_| leaf.is_none())?, path))
         });
-        let changes = gone.map(|(block, path)| {
-            restored.insert(path.to_string());
-            changes_to_edits(diff::changes_to_create(block, &path))
-        });
-        for edit in changes.unwrap_or_else(|| vec![edit]) {
-            // The target of a removal may be gone already.
-            let _done_or_needless = candidate.apply(&edit);
+        self.winner
+    }
+
+    /// Merges a container or a list entry. Returns `None` if the result lacks it.
+    fn merge_block(&mut self, blocks: BlockVersions<'a>, parent: &Path) -> Option<Block> {
+        let Versions { base, ours, theirs } = blocks;
+        if ours == theirs {
+            return theirs.cloned();
         }
-    }
-    for entry in orders.values().filter(|_| winner == MergeSide::Ours) {
-        for keys in keys_of_containing_list(ours, entry) {
-            let _done_or_gone =
-                candidate.apply(&Edit::Move(entry.sibling_with_keys(keys), MoveTarget::Last));
+        let any = ours.or(theirs)?;
+        let (path, exists) = (parent.child(any), blocks.map(|it| it.is_some()));
+        // Entries that both sides have created have only their name in common.
+        let is_shared = exists.ours && exists.theirs && (exists.base || any.branch.keys.is_empty());
+        if is_shared || effect::only_groups(any.branch) {
+            let merged = self.merge_content(any, blocks, &path);
+            let stays = exists.only_changed_side().is_none_or(|it| *exists.of(it));
+            return (stays || !merged.is_empty()).then_some(merged);
         }
+        let author = blocks.only_changed_side();
+        let is_new = base.is_none() && author.is_some();
+        let effect = Effect::of_block(any, &path, is_new, self.base_authority);
+        let describe = |block: Option<&Block>| match (base, block) {
+            (None, None) => "(not there)".to_owned(),
+            (None, Some(new)) => format!("(new) {}", numbered::summary(new)),
+            (Some(_), None) => "(deleted)".to_owned(),
+            (Some(_), Some(_)) if block == base => "(there)".to_owned(),
+            (Some(_), Some(_)) => "(changed)".to_owned(),
+        };
+        let side = self.decide(author, effect, || (path.to_string(), blocks.map(describe)));
+        blocks.of(side).cloned()
     }
-    Merged {
-        candidate,
-        conflicts: conflicts(base, ours, theirs),
-    }
-}
 
-fn edits_since_base(base: &Candidate, side: &Candidate) -> Vec<Edit> {
-    changes_to_edits(diff(base, side))
-}
-
-fn changes_to_edits(changes: Vec<Change>) -> Vec<Edit> {
-    changes.into_iter().map(|change| change.edit).collect()
-}
-
-/// An index of one side's edits, for finding conflicts with the other side's.
-#[derive(Default)]
-struct EditIndex<'a> {
-    /// The changed single-valued leaves by path, each with its new value.
-    values: BTreeMap<String, Option<&'a str>>,
-    deleted: BTreeSet<String>,
-    /// The blocks in which something was created or set, at any depth.
-    added_to: BTreeSet<String>,
-}
-
-impl<'a> EditIndex<'a> {
-    fn from_edits(edits: &'a [Edit]) -> Self {
-        let mut index = Self::default();
-        for edit in edits {
-            index.values.extend(single_leaf_path_and_value(edit));
-            if let Edit::Delete(path) = edit {
-                index.deleted.insert(path.to_string());
-            } else if is_create_or_set(edit) {
-                index
-                    .added_to
-                    .extend(path_and_ancestors(edit.path()).map(|path| path.to_string()));
+    /// Merges the leaves and lists of a block, of which `any` is one version.
+    fn merge_content(&mut self, any: &Block, blocks: BlockVersions<'a>, path: &Path) -> Block {
+        let mut merged = any.without_content();
+        for item in any.branch.items {
+            match *item {
+                Item::Leaf(leaf) => {
+                    for value in self.merge_leaf(leaf, blocks, path) {
+                        merged.add_value(leaf, value.clone());
+                    }
+                }
+                Item::Branch(branch) => {
+                    let entries = if is_numbered(branch) {
+                        self.merge_numbered_list(blocks.map(|it| entries_of(it, branch)), path)
+                    } else {
+                        self.merge_list(branch, blocks, path)
+                    };
+                    for entry in entries {
+                        merged.insert_child(entry);
+                    }
+                }
             }
         }
-        index
+        merged
     }
 
-    /// The block or leaf at which `edit` conflicts with the indexed edits, if any.
-    fn conflict_with(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
-        let path = edit.path();
-        if let Some((leaf, value)) = single_leaf_path_and_value(edit)
-            && self.values.get(&leaf).is_some_and(|it| *it != value)
-        {
-            return Some((path.clone(), edit.leaf()));
+    fn merge_leaf(
+        &mut self,
+        leaf: &'static Leaf,
+        blocks: BlockVersions<'a>,
+        path: &Path,
+    ) -> Vec<&'a LocatedText> {
+        let values: Versions<Vec<_>> =
+            blocks.map(|it| it.into_iter().flat_map(|it| it.leaf_values(leaf)).collect());
+        if values.ours == values.theirs {
+            return values.theirs;
         }
-        if matches!(edit, Edit::Delete(_)) && self.added_to.contains(&path.to_string()) {
-            return Some((path.clone(), None));
+        let describe = |values: &Vec<&LocatedText>| {
+            let shown = values.iter().map(|it| mask_if_secret(leaf, &it.text));
+            let shown: Vec<_> = shown.collect();
+            abbreviated_list(shown.iter().map(|it| &**it).collect(), "(not set)")
+        };
+        let conflict = || {
+            (
+                format!("{path} {}", leaf.name),
+                values.each_ref().map(describe),
+            )
+        };
+        let side = self.decide(
+            values.only_changed_side(),
+            Effect::of_leaf(leaf, path),
+            conflict,
+        );
+        values.of(side).clone()
+    }
+
+    fn merge_list(
+        &mut self,
+        branch: &'static Branch,
+        parents: BlockVersions<'a>,
+        path: &Path,
+    ) -> Vec<Block> {
+        let keys: Versions<Vec<Keys<'a>>> = parents.map(|parent| {
+            let entries = entries_of(parent, branch).into_iter();
+            entries.map(|it| it.key_values.as_slice()).collect()
+        });
+        let lead = self.side_that_orders(branch, &keys, path);
+        let order = interleave(keys.of(lead), keys.of(lead.other())).into_iter();
+        order
+            .filter_map(|keys| self.merge_block(parents.map(|it| it?.entry(branch, keys)), path))
+            .collect()
+    }
+
+    /// The side whose order the merged list takes.
+    fn side_that_orders(
+        &mut self,
+        branch: &'static Branch,
+        keys: &Versions<Vec<Keys<'_>>>,
+        path: &Path,
+    ) -> MergeSide {
+        let Versions { base, ours, theirs } = keys;
+        if !orders_differ(ours, theirs) {
+            return MergeSide::Theirs;
         }
-        let gone = path_and_ancestors(path).find(|path| self.deleted.contains(&path.to_string()));
-        gone.filter(|_| is_create_or_set(edit))
-            .map(|path| (path, None))
+        let author = match (orders_differ(base, ours), orders_differ(base, theirs)) {
+            (true, false) => Some(MergeSide::Ours),
+            (false, true) => Some(MergeSide::Theirs),
+            (true, true) | (false, false) => None,
+        };
+        let describe = |list: &Vec<Keys<'_>>| {
+            let words = |keys: &Keys<'_>| {
+                keys.iter()
+                    .map(|it| &*it.text)
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            };
+            let entries: Vec<_> = list.iter().map(words).collect();
+            abbreviated_list(entries.iter().map(String::as_str).collect(), "(empty)")
+        };
+        let conflict = || {
+            (
+                format!("{path} {} (order)", branch.name),
+                keys.each_ref().map(describe),
+            )
+        };
+        self.decide(author, Effect::of_order(branch, path), conflict)
     }
 }
 
-fn single_leaf_path_and_value(edit: &Edit) -> Option<(String, Option<&str>)> {
-    let leaf = edit.leaf().filter(|leaf| !leaf.is_list())?;
-    let value = if let Edit::Set(_, _, value) = edit {
-        Some(value.as_str())
-    } else {
-        None
-    };
-    Some((display_path(edit.path(), Some(leaf)), value))
+type Keys<'a> = &'a [LocatedText];
+
+fn entries_of<'a>(parent: Option<&'a Block>, branch: &'static Branch) -> Vec<&'a Block> {
+    let entries = parent.into_iter().flat_map(|it| it.blocks(branch));
+    entries.collect()
 }
 
-const fn is_create_or_set(edit: &Edit) -> bool {
-    matches!(edit, Edit::Create(_) | Edit::Set(..))
+/// Whether the entries that both lists have are in a different order.
+fn orders_differ(one: &[Keys<'_>], other: &[Keys<'_>]) -> bool {
+    if one == other {
+        return false;
+    }
+    let positions: HashMap<_, _> = other.iter().copied().zip(0_usize..).collect();
+    !one.iter().filter_map(|it| positions.get(it)).is_sorted()
 }
 
-fn path_and_ancestors(path: &Path) -> impl Iterator<Item = Path> {
-    (1..=path.steps().len()).map(|depth| path.prefix(depth))
-}
-
-fn display_path(path: &Path, leaf: Option<&Leaf>) -> String {
-    leaf.map_or_else(|| path.to_string(), |leaf| format!("{path} {}", leaf.name))
-}
-
-/// A short description of what `side` has at `path`: the leaf's value, or the block's state relative to `base`.
-fn describe_side_of_conflict(
-    side: &Candidate,
-    base: &Candidate,
-    path: &Path,
-    leaf: Option<&'static Leaf>,
-) -> String {
-    let word = match (leaf, side.find(path)) {
-        (Some(leaf), _) => {
-            let value = side.values(path, leaf).pop();
-            return value.unwrap_or_else(|| "(not set)".to_owned());
+/// The entries of `lead` in their order, and each further entry of `other` before the shared one that follows it there.
+fn interleave<'a>(lead: &[Keys<'a>], other: &[Keys<'a>]) -> Vec<Keys<'a>> {
+    let known: HashSet<_> = lead.iter().copied().collect();
+    let (mut before, mut waiting) = (HashMap::new(), Vec::new());
+    for &keys in other {
+        if known.contains(keys) {
+            before.insert(keys, core::mem::take(&mut waiting));
+        } else {
+            waiting.push(keys);
         }
-        (None, Err(_)) => "(deleted)",
-        (None, found) if found == base.find(path) => "(there)",
-        (None, Ok(_)) => "(changed)",
-    };
-    word.to_owned()
+    }
+    let mut order = Vec::new();
+    for &keys in lead {
+        order.extend(before.remove(keys).unwrap_or_default());
+        order.push(keys);
+    }
+    order.extend(waiting);
+    order
+}
+
+/// Joins `items` for a row of the conflict table, in which a set of thousands of addresses does not fit.
+fn abbreviated_list(mut items: Vec<&str>, if_empty: &str) -> String {
+    const MAX_ITEMS: usize = 12;
+    let more = items.len().saturating_sub(MAX_ITEMS);
+    items.truncate(MAX_ITEMS);
+    match (items.join(", "), more) {
+        (_, _) if items.is_empty() => if_empty.to_owned(),
+        (shown, 0) => shown,
+        (shown, more) => format!("{shown} and {more} more"),
+    }
 }

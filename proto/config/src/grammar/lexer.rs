@@ -38,38 +38,62 @@ pub(super) struct Line<'a> {
     pub(super) words: Vec<Token<'a>>,
     /// The number of columns before the first token, which shows the intended nesting.
     pub(super) indent: u32,
+    /// The comment lines since the previous line.
+    pub(super) comments_above: Vec<&'a str>,
+    /// The comment after the last token; empty if there is none.
+    pub(super) comment: &'a str,
 }
 
 /// Tokenizes each line that is not blank or a comment, or yields the error of its first invalid token.
 pub(super) fn tokenize_lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem>> {
+    let mut comments = Vec::new();
     (1..)
         .zip(text.lines())
-        .filter_map(|(number, text)| match tokenize(text, number) {
-            Ok(words) => {
-                let indent = words.first()?.at?.column - 1;
-                Some(Ok(Line { words, indent }))
+        .filter_map(move |(number, text)| match tokenize(text, number) {
+            Ok((words, comment)) if words.is_empty() => {
+                comments.extend(Some(comment).filter(|it| !it.is_empty()));
+                None
             }
+            Ok((words, comment)) => Some(Ok(Line {
+                indent: words.first()?.at?.column - 1,
+                words,
+                comments_above: core::mem::take(&mut comments),
+                comment,
+            })),
             Err(problem) => Some(Err(problem)),
         })
+}
+
+/// The comment lines after the last line that has a token.
+pub(super) fn final_comments(text: &str) -> Vec<&str> {
+    let lines = text
+        .lines()
+        .rev()
+        .map(str::trim)
+        .filter(|it| !it.is_empty());
+    let mut comments: Vec<_> = lines.take_while(|it| it.starts_with('#')).collect();
+    comments.reverse();
+    comments
 }
 
 /// Splits one line into tokens, each with its starting column, counted in characters from 1.
 pub fn split_tokens(line: &str) -> Result<Vec<(String, u32)>, Problem> {
     let column = |word: &Token<'_>| word.at.map_or(1, |at| at.column);
-    let words = tokenize(line, 1)?.into_iter();
+    let words = tokenize(line, 1)?.0.into_iter();
     Ok(words
         .map(|word| (word.text.to_string(), column(&word)))
         .collect())
 }
 
-fn tokenize(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
+/// Returns the tokens of one line, and its comment.
+fn tokenize(text: &str, line: u32) -> Result<(Vec<Token<'_>>, &str), Problem> {
     let (mut words, mut rest, mut column) = (Vec::new(), text, 1_u32);
     // `rest` starts at the previous word, which has `length` bytes.
     let mut length = 0;
     loop {
         let next = rest.split_at(length).1.trim_start();
         if next.is_empty() || next.starts_with('#') {
-            return Ok(words);
+            return Ok((words, next.trim_end()));
         }
         let passed = rest.split_at(rest.len() - next.len()).0.chars().count();
         column = column.saturating_add(u32::try_from(passed).unwrap_or(u32::MAX));

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::lexer::{self, Line, Token};
-use crate::candidate::{AddValueOutcome, Block, Candidate, LocatedText, path_of};
+use crate::candidate::{AddValueOutcome, Anchor, Block, Candidate, LocatedText, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
@@ -39,6 +39,8 @@ pub(crate) fn parse_and_detect_alt_spellings(text: &str) -> (Candidate, Findings
         parser.report_at(at, "", "its lines end with CR only", "use LF or CR LF");
     } else {
         parser.parse_top_level(&mut candidate.config);
+        let last = lexer::final_comments(strip_bom(text));
+        candidate.config.add_comments(Anchor::End, &last, "");
     }
     (candidate, parser.findings, parser.is_respelled)
 }
@@ -76,7 +78,12 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
 
     /// Parses the top level, where each line starts with `config`, or `configure` as in the shell.
     fn parse_top_level(&mut self, config: &mut Block) {
-        while let Some(line) = self.next_if(|_| true) {
+        let mut is_first = true;
+        while let Some(mut line) = self.next_if(|_| true) {
+            if core::mem::take(&mut is_first) {
+                let header = core::mem::take(&mut line.comments_above);
+                config.add_comments(Anchor::Open, &header, "");
+            }
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
             };
@@ -106,6 +113,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             };
             if first.is_keyword("exit") {
                 self.check_keyword_case(first);
+                block.add_comments(Anchor::Exit, &line.comments_above, line.comment);
                 if let Some(extra) = rest.first() {
                     let next_step = "put it on a line of its own";
                     self.report(extra, &block.path, "nothing can follow exit", next_step);
@@ -120,6 +128,9 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     /// Parses one line: descends from `block` along its keywords, to a value or to a block that stays open.
+    ///
+    /// The comments above a line belong to the first entry that it creates. Otherwise they belong to what it ends in,
+    /// as its own comment does.
     fn parse_line(
         &mut self,
         mut block: &mut Block,
@@ -127,9 +138,10 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         last: &Token<'t>,
         mut words: &[Token<'t>],
     ) {
-        let mut opened_at = last.at;
+        let (mut opened_at, mut above) = (last.at, line.comments_above.as_slice());
         loop {
             let Some((word, rest)) = words.split_first() else {
+                block.add_comments(Anchor::Open, above, line.comment);
                 let is_entry = !block.path.is_empty() && starts_with_config_keyword(line);
                 // Among lines that all start with `config`, `config authority tenant lan` is an empty entry and opens
                 // no block.
@@ -141,16 +153,27 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             self.check_keyword_case(word);
             let mut key_leaves = block.branch.keys.iter();
             if let Some(key) = key_leaves.position(|key| word.is_keyword(key.name)) {
+                block.add_comments(Anchor::Open, above, line.comment);
                 return self.check_leaf_matches_list_key(block, key, word, rest);
             }
             match block.branch.item(&word.text) {
-                Some(Item::Leaf(leaf)) => return self.parse_value(block, leaf, word, rest),
+                Some(Item::Leaf(leaf)) => {
+                    let has_comments = !above.is_empty() || !line.comment.is_empty();
+                    if let Some(value) = rest.first().filter(|_| has_comments) {
+                        let anchor = Anchor::of_value(leaf, &leaf.standard_spelling(&value.text));
+                        block.add_comments(anchor, above, line.comment);
+                    }
+                    return self.parse_value(block, leaf, word, rest);
+                }
                 Some(Item::Branch(branch)) => {
                     let Some((keys, rest)) = rest.split_at_checked(branch.keys.len()) else {
                         self.report_missing_keys(block, branch, word, rest.len());
                         return self.skip_indented_lines(line);
                     };
                     block = self.enter_block(block, branch, keys, word.at);
+                    if !keys.is_empty() && block.at == word.at {
+                        block.add_comments(Anchor::Open, core::mem::take(&mut above), "");
+                    }
                     words = rest;
                     opened_at = word.at;
                 }

@@ -1,49 +1,71 @@
 //! Renders a candidate as `show config` prints it. The output can be loaded again.
 
-use crate::candidate::{Block, Candidate};
-use crate::schema::Item;
+use crate::candidate::{Anchor, Block, Candidate, Comment, LocatedText};
+use crate::schema::{Item, Leaf};
 
-/// Renders `candidate` as indented blocks. Parsing the text yields an equal candidate.
+/// Renders `candidate` as indented blocks, with its comments. Parsing the text yields an identical candidate.
 ///
-/// Text that would exceed the size limit is written in the shortest form instead.
+/// Text that would exceed the size limit is written in the shortest form instead, and without comments if only that fits.
 pub fn render(candidate: &Candidate) -> String {
-    let mut text = render_block(&candidate.config);
-    if text.len() > types::MAX_CONFIGURATION_BYTES {
-        text.clear();
-        write_compact(&mut text, &candidate.config);
+    let mut text = String::new();
+    write_block(&mut text, &candidate.config, 0, true);
+    for has_comments in [true, false] {
+        if text.len() > types::MAX_CONFIGURATION_BYTES {
+            text.clear();
+            write_compact(&mut text, &candidate.config, has_comments);
+        }
     }
     text
 }
 
 /// Writes a block in its shortest form: without indentation or repeated keys, and on one line if it has only one
-/// statement.
-fn write_compact(out: &mut String, from: &Block) {
+/// statement and no comment.
+fn write_compact(out: &mut String, from: &Block, has_comments: bool) {
     let values = |leaf| from.leaf_values(leaf).map(move |word| (leaf, word));
     let values: Vec<_> = from.branch.leaves().flat_map(values).collect();
+    let comment = |anchor| from.comments.get(&anchor).filter(|_| has_comments);
+    let is_commented = |it: &Block| has_comments && !it.comments.is_empty();
+    let is_single = values.len() + from.children().count() == 1
+        && !is_commented(from)
+        && !from.children().any(is_commented);
+    write_comments_above(out, 0, comment(Anchor::Open));
     out.push_str(from.branch.name);
     for key in &from.key_values {
         out.push(' ');
         push_word(out, &key.text);
     }
-    let is_single = values.len() + from.children().count() == 1;
-    out.push(if is_single { ' ' } else { '\n' });
+    if is_single {
+        out.push(' ');
+    } else {
+        end_line(out, comment(Anchor::Open));
+    }
     for (leaf, word) in values {
+        let comment = comment_of_value(from, leaf, word).filter(|_| has_comments);
+        write_comments_above(out, 0, comment);
         out.extend([leaf.name, " "]);
         push_word(out, &word.text);
-        out.push('\n');
+        end_line(out, comment);
     }
     for inner in from.children() {
-        write_compact(out, inner);
+        write_compact(out, inner, has_comments);
     }
     if !is_single {
-        out.push_str("exit\n");
+        write_line(out, 0, "exit", [], comment(Anchor::Exit));
     }
+    write_comments_above(out, 0, comment(Anchor::End));
 }
 
-/// Renders one block and its children as indented text.
+fn comment_of_value<'a>(from: &'a Block, leaf: &Leaf, word: &LocatedText) -> Option<&'a Comment> {
+    if from.comments.is_empty() {
+        return None;
+    }
+    from.comments.get(&Anchor::of_value(leaf, &word.text))
+}
+
+/// Renders one block and its children as indented text, without comments.
 pub(crate) fn render_block(from: &Block) -> String {
     let mut out = String::new();
-    write_block(&mut out, from, 0);
+    write_block(&mut out, from, 0, false);
     out
 }
 
@@ -54,28 +76,31 @@ pub fn quote(word: &str) -> String {
     out
 }
 
-fn write_block(out: &mut String, from: &Block, depth: usize) {
+fn write_block(out: &mut String, from: &Block, depth: usize, has_comments: bool) {
     let keys = from.key_values.iter().map(|key| key.text.as_str());
-    write_line(out, depth, from.branch.name, keys);
+    let comment = |anchor| from.comments.get(&anchor).filter(|_| has_comments);
+    write_line(out, depth, from.branch.name, keys, comment(Anchor::Open));
     for (leaf, word) in from.branch.keys.iter().zip(&from.key_values) {
-        write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
+        write_line(out, depth + 1, leaf.name, [word.text.as_str()], None);
     }
     for item in from.branch.items {
         match item {
             Item::Leaf(leaf) => {
                 for word in from.leaf_values(leaf) {
-                    write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
+                    let comment = comment_of_value(from, leaf, word).filter(|_| has_comments);
+                    write_line(out, depth + 1, leaf.name, [word.text.as_str()], comment);
                 }
             }
             Item::Branch(branch) => {
                 for inner in from.blocks(branch) {
                     out.push('\n');
-                    write_block(out, inner, depth + 1);
+                    write_block(out, inner, depth + 1, has_comments);
                 }
             }
         }
     }
-    write_line(out, depth, "exit", []);
+    write_line(out, depth, "exit", [], comment(Anchor::Exit));
+    write_comments_above(out, depth, comment(Anchor::End));
 }
 
 fn write_line<'a>(
@@ -83,12 +108,27 @@ fn write_line<'a>(
     depth: usize,
     name: &str,
     values: impl IntoIterator<Item = &'a str>,
+    comment: Option<&Comment>,
 ) {
+    write_comments_above(out, depth, comment);
     out.extend(core::iter::repeat_n("    ", depth));
     out.push_str(name);
     for (index, value) in values.into_iter().enumerate() {
         out.push_str(if index == 0 { "  " } else { " " });
         push_word(out, value);
+    }
+    end_line(out, comment);
+}
+
+fn write_comments_above(out: &mut String, depth: usize, comment: Option<&Comment>) {
+    for line in comment.iter().flat_map(|it| &it.above) {
+        out.extend(core::iter::repeat_n("    ", depth).chain([line.as_str(), "\n"]));
+    }
+}
+
+fn end_line(out: &mut String, comment: Option<&Comment>) {
+    if let Some(comment) = comment.filter(|it| !it.inline.is_empty()) {
+        out.extend(["  ", &comment.inline]);
     }
     out.push('\n');
 }
