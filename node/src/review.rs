@@ -261,4 +261,6 @@ impl NodeConfigReviewer<'_> {
 }
 
 #[cfg(test)]
+mod properties;
+#[cfg(test)]
 mod tests;
