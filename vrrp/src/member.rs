@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{ConflictProbe, Instant, VlanId};
+use types::{ConflictProbe, Instant, MacAddr, VlanId};
 use vrrp_machine::admission::AdvertFilter;
 use vrrp_machine::{
     Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, TransitionCause,
@@ -70,6 +70,9 @@ struct Counters {
     last_advert_at: Option<Instant>,
     vrrpv2_router: Option<Vrrpv2Router>,
     foreign_router: Option<(IpAddr, Instant)>,
+    /// The source MAC address of the last frame read.
+    last_source_mac: Option<MacAddr>,
+    last_ignored_advert: Option<(MacAddr, Instant)>,
     state: Option<StateName>,
     last_change: Option<Instant>,
     warned_at: Option<Instant>,
@@ -172,6 +175,11 @@ impl Member {
         }
     }
 
+    /// Records that the advertisement just read takes no part in the election.
+    pub(crate) fn record_ignored(&mut self, now: Instant) {
+        self.counters.last_ignored_advert = self.counters.last_source_mac.map(|mac| (mac, now));
+    }
+
     /// Reads and validates the next VRRP frame, and updates the counters.
     pub(crate) fn next_advert(
         &mut self,
@@ -185,6 +193,7 @@ impl Member {
             return AdvertReadResult::Empty;
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
+        self.counters.last_source_mac = wire::ethernet::Header::parse(frame).map(|it| it.0.src);
         if let Some(copy) = signer.parse_advert(frame) {
             let header = copy.header;
             let is_new = header.vrid == self.plan.vrid
@@ -458,6 +467,7 @@ impl Member {
             last_advert_at: counters.last_advert_at,
             vrrpv2_router: counters.vrrpv2_router,
             other_router_using_same_vrid: counters.foreign_router,
+            last_ignored_advert: counters.last_ignored_advert,
             ignored_router: self.filter.ignored_router(now),
             state_changed_at: counters.last_change,
         }

@@ -334,6 +334,8 @@ pub struct MemberStatus {
     pub other_router_using_same_vrid: Option<(IpAddr, Instant)>,
     /// A router that advertises the virtual addresses, and is neither the peer nor configured.
     pub ignored_router: Option<crate::IgnoredRouter>,
+    /// The source MAC address and the time of the last ignored advertisement.
+    pub last_ignored_advert: Option<(types::MacAddr, Instant)>,
     /// How often the virtual router became Active.
     pub became_active_count: u64,
     /// The number of state changes of each kind.

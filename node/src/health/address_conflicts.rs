@@ -22,6 +22,8 @@ const MIN_ADDRESS_DEFENSE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the virtual addresses are still announced after a conflicting packet. Linux ignores ARP updates for one
 /// second after accepting one, so the last announcement must come later.
 const ADDRESS_DEFENSE_DURATION: Duration = Duration::from_millis(1_500);
+/// A VRRP router has given its addresses up once it has sent neither an advertisement nor a claim for this long.
+const FOREIGN_ROUTER_GONE_AFTER: Duration = Duration::from_secs(3);
 const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl HealthMonitor {
@@ -55,7 +57,18 @@ impl HealthMonitor {
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
             let since = status.and_then(|status| only_active_node_since(status));
-            since.is_some_and(|since| claim.last_seen_at > since + IGNORE_CONFLICTS_AFTER_TAKEOVER)
+            let members = status.into_iter().flat_map(|it| &it.members);
+            let mut adverts = members.filter_map(|it| it.last_ignored_advert);
+            let has_left = adverts.any(|(mac, at)| {
+                let gone_at = at + FOREIGN_ROUTER_GONE_AFTER;
+                mac == claim.mac
+                    && claim.last_seen_at < gone_at
+                    && gone_at + ADDRESS_DEFENSE_DURATION < now
+            });
+            !has_left
+                && since.is_some_and(|since| {
+                    claim.last_seen_at > since + IGNORE_CONFLICTS_AFTER_TAKEOVER
+                })
                 && now.saturating_since(claim.last_seen_at) < CONFLICT_REPORT_DURATION
         });
         let Some(newest) = claims.last() else {

@@ -71,10 +71,12 @@ impl Driver {
     fn on_unsigned_advert(&mut self, index: usize, advert: Advert, now: Instant) {
         let (member, interval) = (self.members.get(index), self.group.advert_interval());
         let sender = member.map(|it| self.sender_of(it, advert.source, now));
-        if let Some((member, sender)) = self.members.get_mut(index).zip(sender)
-            && let Some(advert) = member.filter.on_unsigned(advert, sender, interval, now)
-        {
-            self.on_admitted_advert(index, advert, now);
+        let Some((member, sender)) = self.members.get_mut(index).zip(sender) else {
+            return;
+        };
+        match member.filter.on_unsigned(advert, sender, interval, now) {
+            Some(advert) => self.on_admitted_advert(index, advert, now),
+            None => member.record_ignored(now),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{bind_udp, frame_sender, udp_round_trip};
-use integration::{Pair, PairOptions};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -59,7 +59,8 @@ impl Drop for Sender {
 /// Advertisements of both families from these addresses, with the extremes of priority and interval.
 pub(crate) fn advertisements(v4: Ipv4Addr, v6: Ipv6Addr) -> Result<Vec<Vec<u8>>> {
     let (mut frames, virtual_v6) = (Vec::new(), ["fe80::5e00:20a".parse()?, LAN_GATEWAY_V6]);
-    for (priority, max_advertise_interval_cs) in [(0, 1), (1, 1), (200, 10), (255, 4_095)] {
+    // The last interval decides how long the router counts as present after it has stopped.
+    for (priority, max_advertise_interval_cs) in [(0, 1), (1, 1), (255, 4_095), (200, 10)] {
         let header = Header {
             vrid: Vrid::new(10).context("VRID")?,
             priority,
@@ -77,7 +78,11 @@ pub(crate) fn advertisements(v4: Ipv4Addr, v6: Ipv6Addr) -> Result<Vec<Vec<u8>>>
 }
 
 fn foreign_router_raises_an_alarm_and_moves_no_role(sandbox: &Sandbox) -> Result<()> {
-    let frames = advertisements(Ipv4Addr::new(192, 0, 2, 77), HOST_MAC.link_local())?;
+    let mut frames = advertisements(Ipv4Addr::new(192, 0, 2, 77), HOST_MAC.link_local())?;
+    // Like a real router, it also claims a virtual address. The test's own traffic does not use this one.
+    let (mut claim, mac, ip) = (Vec::new(), HOST_MAC, LAN_GATEWAY_V6);
+    wire::build::unsolicited_na(&mut claim, wire::ndp::HostAddresses { mac, ip });
+    frames.push(claim);
     check_frames_are_ignored(sandbox, frames, "192.0.2.77")
 }
 
@@ -129,7 +134,7 @@ fn check_frames_are_ignored(sandbox: &Sandbox, frames: Vec<Vec<u8>>, alarm: &str
     pair.kill(Member::Node(first))?;
     expect_serving(&pair, second)?;
     pair.start(Member::Node(first))?;
-    integration::wait::until("the node to run", || pair.ha_status(first).map(Some))?;
+    wait::until("the node to run", || pair.ha_status(first).map(Some))?;
     pair.expect_no_failover(second, OBSERVATION_TIME)?;
 
     for side in Side::BOTH {
@@ -137,7 +142,10 @@ fn check_frames_are_ignored(sandbox: &Sandbox, frames: Vec<Vec<u8>>, alarm: &str
     }
     pair.start(Member::Node(first))?;
     expect_serving(&pair, first)?;
+    wait::check_repeatedly_for(OBSERVATION_TIME, || expect_serving(&pair, first))?;
 
     drop(sender);
-    Ok(())
+    pair.network.restore_ha_links(second)?;
+    pair.start(Member::Node(second))?;
+    pair.wait_for_ha_verdict(first, "protected").map(drop)
 }
