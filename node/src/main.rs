@@ -106,7 +106,10 @@ fn main() -> ExitCode {
         Command::Import(args) => cli::run_import(&args),
         Command::Validate(args) => {
             cli::run_validate(&args, bootstrap::find_identity_problems, |old, new| {
-                let found = review::review_config(old, new, None);
+                let mut found = review::review_config(old, new, None);
+                found
+                    .problems
+                    .extend(review::overruled::overruled_access(new));
                 (found.access_changes, found.problems)
             })
         }

@@ -25,6 +25,7 @@ pub(crate) mod management;
 pub(crate) mod mdns;
 pub(crate) mod multicast;
 pub(crate) mod nat;
+pub(crate) mod negation;
 pub(crate) mod neighbors;
 mod peer_trust;
 pub(crate) mod peers;

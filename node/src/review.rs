@@ -8,6 +8,7 @@ mod hosts;
 mod leases;
 pub(crate) mod matrix;
 mod messages;
+pub(crate) mod overruled;
 mod peering;
 mod sites;
 mod tunnels;
@@ -32,7 +33,7 @@ const MAX_LISTED_ITEMS: usize = 40;
 pub(crate) struct ConfigReview {
     /// The changes in allowed traffic, as one sentence per gain or loss of access and per change of source NAT.
     pub(crate) access_changes: Vec<String>,
-    /// Errors for broken assertions, and warnings.
+    /// Errors for broken assertions and for restrictions without effect, and warnings.
     pub(crate) problems: Vec<Problem>,
 }
 
@@ -141,7 +142,7 @@ impl NodeConfigReviewer<'_> {
             let certain = findings
                 .iter()
                 .filter(|it| self.holds_for_all_nodes_and_sets(it, &site));
-            let warnings = certain.map(|it| messages::finding_warning(it, &self.router.name));
+            let warnings = certain.map(|it| messages::finding_problem(it, &self.router.name));
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         }
         if let Some(old_site) = &old_site {
@@ -205,7 +206,9 @@ impl NodeConfigReviewer<'_> {
     /// address-sets.
     fn holds_for_all_nodes_and_sets(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
         match finding {
-            PolicyFinding::UnmatchedRule(number) | PolicyFinding::UndeliverableRule(number) => {
+            PolicyFinding::UnmatchedRule(number)
+            | PolicyFinding::UndeliverableRule(number)
+            | PolicyFinding::IdleRateLimit(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
                 let rule = rules.find(|it| it.number == *number);
                 self.has_all_configured_interfaces()
@@ -219,15 +222,13 @@ impl NodeConfigReviewer<'_> {
                 sites::nodes_to_analyze(self.router).count() == 1
                     && routes.any(|it| it.service == *service)
             }
-            PolicyFinding::ShadowedRule { .. }
-            | PolicyFinding::RuleMissesPortForward { .. }
+            PolicyFinding::LiftedRule { .. }
+            | PolicyFinding::ShadowedRule { .. }
             | PolicyFinding::UnallowedDestinationNat(_)
             | PolicyFinding::UnservedRedirect { .. }
             | PolicyFinding::ShadowedEntry { .. }
-            | PolicyFinding::OverriddenDenial { .. }
             | PolicyFinding::RoutedToUplink(_)
-            | PolicyFinding::EncryptedToWan(_)
-            | PolicyFinding::JoinsTenants { .. } => true,
+            | PolicyFinding::EncryptedToWan(_) => true,
         }
     }
 

@@ -4,10 +4,11 @@
 //!
 //! ```text
 //!  source, interface ─► tenant ─┐
-//!  destination, transport ─► service ─► (route) ─► firewall rules ─► access policy ─► verdict
+//!  destination, transport ─► service ─► (route) ─► firewall rules ─► denials ─► access policy ─► verdict
 //! ```
 
 mod access;
+mod denials;
 mod dynamic;
 mod firewall;
 mod flow_match;
@@ -28,11 +29,12 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use ipnet::IpNet;
-use types::{DropReason, FlowKey, Giid, Name, Protocol};
+use types::{DropReason, Endpoint, FlowKey, Giid, Name, Protocol};
 
 pub use access::ServiceAccessList;
+pub use denials::Denial;
 pub use dynamic::{DynamicAddresses, FlowFacts, HostMacs, WhileListIsMissing};
-pub use firewall::{Action, Firewall, FirewallRule};
+pub use firewall::{Action, Firewall, FirewallRule, MatchedRules, NamedDestinations};
 pub use flow_match::{FieldCondition, Flow, FlowMatch, interface_key};
 pub use input::{
     AccessRule, DefaultAccess, DefaultTimeouts, MidFlowTcpHandling, PolicyInput, ServiceInput,
@@ -52,6 +54,7 @@ pub use rate_limit::RateLimit;
 pub use routes::{Egress, NextHop, ServiceRoute, ServiceRoutePathId, ServiceRouteSet};
 pub use rule::RuleLabel;
 
+use denials::DenyingServices;
 use services::Services;
 pub use services::{Service, ServiceMatch};
 use tenants::Tenants;
@@ -89,11 +92,25 @@ pub struct Refusal<'a> {
     pub reason: DropReason,
     /// The firewall rule that matched, if any.
     pub rule: Option<&'a FirewallRule>,
+    /// The service and the entry whose denial holds against the selected service or an `allow` rule.
+    pub denial: Option<(&'a Service, &'a RuleLabel)>,
+}
+
+impl<'a> Refusal<'a> {
+    /// Fails if `rule` drops or rejects its flows.
+    pub fn check(rule: Option<&'a FirewallRule>) -> Result<(), Self> {
+        let reason = rule.and_then(|it| it.action.drop_reason());
+        reason.map_or(Ok(()), |it| Err(Self { rule, ..it.into() }))
+    }
 }
 
 impl From<DropReason> for Refusal<'_> {
     fn from(reason: DropReason) -> Self {
-        Self { reason, rule: None }
+        Self {
+            reason,
+            rule: None,
+            denial: None,
+        }
     }
 }
 
@@ -123,6 +140,8 @@ pub struct AllowVerdict<'a> {
     pub allowing_rule: &'a RuleLabel,
     /// The firewall rule that allows the flow; `None` if an access rule does.
     pub firewall_rule: Option<&'a FirewallRule>,
+    /// The firewall rule that limits the rate of such flows.
+    pub limiting_rule: Option<&'a FirewallRule>,
     /// Whether the service allows source NAT. The egress interface determines whether it is applied.
     pub allows_source_nat: bool,
     /// How the session is routed.
@@ -137,6 +156,7 @@ pub struct AllowVerdict<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     services: Services,
+    denying_services: DenyingServices,
     tenants: Tenants,
     session_types: Vec<SessionTypeTimeoutsInput>,
     defaults: DefaultTimeouts,
@@ -152,7 +172,10 @@ pub struct Policy {
 impl Policy {
     /// Compiles the configured services, tenants and timeouts into a policy without NAT or firewall rules.
     pub fn new(input: PolicyInput) -> Self {
+        let mut denying_services = DenyingServices::default();
+        denying_services.add(&input.services, true);
         Self {
+            denying_services,
             services: Services::new(input.services),
             tenants: Tenants::new(&input.tenants),
             session_types: input.session_types,
@@ -179,6 +202,13 @@ impl Policy {
     /// Whether a firewall or NAT rule names a host.
     pub const fn names_hosts(&self) -> bool {
         self.names_hosts
+    }
+
+    /// Adds the disabled services. They route and allow nothing, but their denials hold.
+    #[must_use]
+    pub fn with_disabled_services(mut self, services: &[ServiceInput]) -> Self {
+        self.denying_services.add(services, false);
+        self
     }
 
     /// Adds the NAT rules of the interfaces.
@@ -281,7 +311,7 @@ impl Policy {
 
     /// Whether the port of `public` belongs to a port forward, so that source NAT must not allocate it. A forward of
     /// all ports reserves none.
-    pub fn is_reserved_by_port_forward(&self, protocol: Protocol, public: types::Endpoint) -> bool {
+    pub fn is_reserved_by_port_forward(&self, protocol: Protocol, public: Endpoint) -> bool {
         let width = self.services.port_forward_range_width(protocol, public);
         width.is_some_and(|width| width < u16::MAX - 1)
     }
@@ -291,7 +321,7 @@ impl Policy {
     pub fn public_port_forwarded_to(
         &self,
         protocol: Protocol,
-        target: types::Endpoint,
+        target: Endpoint,
         public: IpAddr,
     ) -> Option<u16> {
         self.services
@@ -305,16 +335,13 @@ impl Policy {
         rule: &'a NatRule<RedirectAction>,
         flow: &Flow<'a>,
     ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
-        let firewall_rule = self.firewall.first_match(flow);
-        if let Some(reason) = firewall_rule.and_then(|it| it.action.drop_reason()) {
-            let rule = firewall_rule;
-            return Err(Refusal { reason, rule });
-        }
+        Refusal::check(self.firewall.evaluate(flow, flow.key.dst).deciding)?;
         Ok(AllowVerdict {
             service: &REDIRECT_PSEUDO_SERVICE_NAME,
             tenant: flow.tenant,
             allowing_rule: &rule.label,
             firewall_rule: None,
+            limiting_rule: None,
             allows_source_nat: false,
             service_routing: &ServiceRouting::Fib,
             timeouts: self.timeouts(flow.key.protocol, flow.key.dst.port),
@@ -334,27 +361,36 @@ impl Policy {
         }
     }
 
-    /// Allows or refuses `flow` by the first matching firewall rule, or else by the access policy of its service.
+    /// Allows or refuses `flow` by the first matching firewall rule, or else by the access policy of its service. The
+    /// denials of all services that cover the flow hold in both cases.
     ///
-    /// `bypass` is the reason, if any, why the service cannot route the flow. Only a firewall rule can then allow the
-    /// flow, which is routed by the FIB. `port` is the destination port before translation.
+    /// `arrival` is the destination before translation. `bypass` is the reason, if any, why the service cannot route
+    /// the flow. Only a firewall rule can then allow the flow, which is routed by the FIB.
     pub fn authorize<'a>(
         &'a self,
         Classification { tenant, service }: Classification<'a>,
-        (flow, port): (&Flow<'_>, u16),
+        (flow, arrival): (&Flow<'_>, Endpoint),
         bypass: Option<DropReason>,
+        is_for_internet: impl Fn() -> bool,
     ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
+        let rules = self.firewall.evaluate(flow, arrival);
+        let (firewall_rule, key) = (rules.deciding, &flow.key);
+        Refusal::check(firewall_rule)?;
+        if firewall_rule.is_some() || self.has_denials() {
+            let refusal = self.find_denial(service, (key, arrival), |denial| {
+                let holds = denial.applies_to(tenant, key.src.ip)
+                    && firewall_rule.is_none_or(|it| !denial.yields_to(it, key))
+                    && (!denial.is_for_internet() || is_for_internet());
+                holds.then(|| Refusal {
+                    denial: denial.label().map(|it| (denial.service, it)),
+                    ..DropReason::AccessDenied.into()
+                })
+            });
+            refusal.map_or(Ok(()), Err)?;
+        }
         let routing = service.filter(|_| bypass.is_none()).map(|it| it.route);
         let service = service.map(|it| it.service);
-        let firewall_rule = self.firewall.first_match(flow);
         let allowing_rule = if let Some(allowing_rule) = firewall_rule {
-            if let Some(reason) = allowing_rule.action.drop_reason() {
-                let allowing_rule = firewall_rule;
-                return Err(Refusal {
-                    reason,
-                    rule: allowing_rule,
-                });
-            }
             &allowing_rule.label
         } else {
             let allowing_rule = service
@@ -370,13 +406,43 @@ impl Policy {
             tenant,
             allowing_rule,
             firewall_rule,
+            limiting_rule: rules.limiting,
             allows_source_nat: service.is_none_or(|it| it.allows_source_nat),
             service_routing: routing.unwrap_or(&ServiceRouting::Fib),
-            timeouts: self.timeouts(flow.key.protocol, port),
+            timeouts: self.timeouts(flow.key.protocol, arrival.port),
             mid_flow_tcp_handling: service
                 .map(|it| it.mid_flow_tcp_handling)
                 .unwrap_or_default(),
         })
+    }
+
+    /// Whether any service has a `deny` entry, or is disabled and private.
+    pub const fn has_denials(&self) -> bool {
+        !self.denying_services.is_empty()
+    }
+
+    /// Calls `visit` with each denial that covers the translated flow `key`, whatever its sender, until it returns a
+    /// value. The flow of a port forward is covered at `arrival`, its public address and port.
+    pub fn find_denial<'a, T>(
+        &'a self,
+        selected: Option<ServiceMatch<'a>>,
+        (key, arrival): (&FlowKey, Endpoint),
+        visit: impl FnMut(Denial<'a>) -> Option<T>,
+    ) -> Option<T> {
+        let is_forwarded = selected.is_some_and(|it| it.service.is_port_forward());
+        let dst = if is_forwarded {
+            let mapped = self.nat.to_inside_address(arrival.ip);
+            mapped.map_or(arrival, |(_, inside)| Endpoint::new(inside, arrival.port))
+        } else {
+            key.dst
+        };
+        let key = FlowKey { dst, ..*key };
+        self.denying_services.find_map(selected, &key, visit)
+    }
+
+    /// The transports of the services that cover `destination` and deny some sender.
+    pub fn denied_transports(&self, destination: IpAddr) -> Vec<&Transport> {
+        self.denying_services.transports(destination)
     }
 
     /// All services, sorted by name.
@@ -394,9 +460,11 @@ impl Policy {
         self.services.covering(destination)
     }
 
-    /// The destination prefixes of all services.
+    /// The destination prefixes of all services, including the disabled ones that deny some sender.
     pub fn service_prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.services.prefixes()
+        self.services
+            .prefixes()
+            .chain(self.denying_services.prefixes())
     }
 
     /// The source prefixes that assign tenants.

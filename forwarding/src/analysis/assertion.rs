@@ -40,7 +40,7 @@ pub struct Counterexample {
     pub key: FlowKey,
     /// Whether the flow goes to the router or to a host, and its destination NAT.
     pub target: DeliveryTarget,
-    /// The number of the first firewall rule that matches the flow, if any.
+    /// The number of the firewall rule that decides the flow, if any.
     pub firewall_rule_number: Option<u32>,
     /// The service that matches the flow; `None` if there is none or the flow is for the router itself.
     pub service: Option<Name>,
@@ -107,7 +107,16 @@ impl PolicyAnalyzer {
                 let rule = diagrams
                     .evaluate(region.rules, flow)
                     .firewall_rule_position();
-                let found = build_counterexample(reach, (sender, region), flow, rule);
+                let mut found = build_counterexample(reach, (sender, region), flow, rule);
+                let mut denials = reach.denial_lists.get(region.outcome.denials);
+                let denial = denials.find(|it| {
+                    let held = it.held_flows(diagrams, region.rules);
+                    diagrams.evaluate(held, flow) != Node::NO_FLOWS
+                });
+                if let Some(denial) = denial {
+                    found.firewall_rule_number = None;
+                    found.service = denial.entry.as_ref().map(|it| it.0.clone());
+                }
                 return AssertionResult::Violated(Box::new(found));
             }
         }
@@ -115,7 +124,7 @@ impl PolicyAnalyzer {
     }
 }
 
-fn build_counterexample(
+pub(super) fn build_counterexample(
     reach: &Reachability<'_>,
     (sender, region): (&EquivalentSenders<'_>, &FlowsWithSameOutcome),
     [destination, transport, source, port]: [u128; FLOW_FIELD_COUNT],

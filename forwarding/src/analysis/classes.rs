@@ -31,8 +31,8 @@ pub(super) struct EquivalentSenders<'a> {
 pub(super) struct EquivalentDestinations<'a> {
     pub(super) addresses: RangeSet,
     pub(super) sample_address: IpAddr,
-    /// The services that cover these addresses, in order of precedence.
-    pub(super) services: Vec<ServiceMatch<'a>>,
+    /// The number of services that cover these addresses.
+    pub(super) service_count: usize,
     /// The protocols and ports, as sets of transport keys, each with the service that it selects, if any.
     pub(super) services_by_transport_range: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
 }
@@ -275,8 +275,12 @@ impl AnalysisInput {
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
         let unmapped =
             (inside_address != sample_address).then(|| policy.services_covering(sample_address));
-        let starts =
+        let mut starts =
             protocol_and_port_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
+        let denied = policy.denied_transports(inside_address);
+        for keys in denied.iter().map(|it| it.to_range_set()) {
+            starts.extend(keys.ranges().iter().flat_map(|it| [it.0, it.1 + 1]));
+        }
         let anywhere = PolicyIngress {
             interface: Giid(0),
             tenant: None,
@@ -289,7 +293,7 @@ impl AnalysisInput {
             // A forward may translate each port differently, and peers carry no portless protocol.
             let part = match service.map(|it| it.service) {
                 Some(it) if it.is_port_forward() => first,
-                _ if unmapped.is_some() => first,
+                _ if unmapped.is_some() || !denied.is_empty() => first,
                 Some(it) if it.has_peers() => key.protocol.is_portless().into(),
                 Some(_) | None => 0,
             };
@@ -303,7 +307,7 @@ impl AnalysisInput {
         EquivalentDestinations {
             addresses,
             sample_address,
-            services,
+            service_count: services.len(),
             services_by_transport_range: groups.collect(),
         }
     }

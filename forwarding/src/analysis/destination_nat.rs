@@ -1,6 +1,6 @@
 //! The flows that `destination-nat` rules translate, and their outcomes.
 
-use session::policy::{DestinationNatAction, RangeSet, address_from_key, transport_key};
+use session::policy::{DestinationNatAction, RangeSet, Transport, address_from_key, transport_key};
 use types::Protocol;
 
 use super::assertion::example_flow;
@@ -141,7 +141,9 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         let services = decider.policy().services_covering(action.address);
         let served = services
             .iter()
-            .filter_map(|it| Some(it.transport?.to_range_set()));
+            .filter_map(|it| it.transport)
+            .chain(decider.policy().denied_transports(action.address))
+            .map(Transport::to_range_set);
         let before_nat = |keys: RangeSet| {
             action
                 .port

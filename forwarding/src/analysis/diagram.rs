@@ -175,6 +175,35 @@ impl DecisionDiagrams {
         self.apply(DiagramOp::Permitted, rules, default)
     }
 
+    /// Builds the set of flows that `rules` maps to a rule whose position `is_wanted`.
+    pub(super) fn flows_of_rules(
+        &mut self,
+        rules: Node,
+        is_wanted: &impl Fn(usize) -> bool,
+    ) -> Node {
+        self.select_leaves(rules, is_wanted, &mut HashMap::default())
+    }
+
+    fn select_leaves(
+        &mut self,
+        node: Node,
+        is_wanted: &impl Fn(usize) -> bool,
+        known: &mut HashMap<Node, Node>,
+    ) -> Node {
+        let Some(Branch { field, edges }) = self.branch_of(node).cloned() else {
+            return Node(
+                LEAF_BIT | u32::from(node.firewall_rule_position().is_some_and(is_wanted)),
+            );
+        };
+        if !known.contains_key(&node) && self.try_spend_work_steps(1) {
+            let select =
+                |&(last, child): &Edge| (last, self.select_leaves(child, is_wanted, known));
+            let edges = edges.iter().map(select).collect();
+            known.insert(node, self.intern_branch(field, edges));
+        }
+        known.get(&node).copied().unwrap_or(Node::NO_FLOWS)
+    }
+
     /// Evaluates the diagram `node` for `flow`, and returns the leaf that it reaches.
     pub(super) fn evaluate(&self, mut node: Node, flow: [u128; FLOW_FIELD_COUNT]) -> Node {
         while let Some(Branch { field, edges }) = self.branch_of(node) {

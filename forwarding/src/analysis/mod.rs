@@ -6,6 +6,7 @@
 
 mod assertion;
 mod classes;
+mod denials;
 mod describe;
 mod destination_nat;
 mod diagram;
@@ -14,6 +15,7 @@ mod fail_closed;
 mod findings;
 mod matrix;
 mod nat_rules;
+mod overruled;
 mod reach;
 mod sessions;
 mod source_nat;
@@ -35,6 +37,7 @@ pub use diagram::FlowRanges;
 pub use difference::{AccessChange, ChangeKind};
 pub use findings::PolicyFinding;
 pub use matrix::{DestinationNetwork, NetworkAccess};
+pub use overruled::Restriction;
 pub use reach::Reachability;
 pub use sessions::{SessionDisruption, predict_session_disruption};
 pub use source_nat::SourceTranslation;

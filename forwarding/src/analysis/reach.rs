@@ -6,16 +6,17 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::ServiceRouting;
 use session::policy::{
-    Action, Classification, Range, RangeSet, ServiceAccessList, SourceNatAddress, interface_key,
-    match_values_of_protocol,
+    Action, Classification, FirewallRule, FlowMatch, Range, RangeSet, Service, ServiceAccessList,
+    SourceNatAddress, interface_key, match_values_of_protocol,
 };
 use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
 use super::classes::{
     EquivalentDestinations, EquivalentSenders, flow_key, lowest_value, service_routes,
 };
+use super::denials::{DenialListId, DenialLists};
 use super::diagram::{DecisionDiagrams, Node};
-use super::findings::ServiceFactsAndOverlaps;
+use super::findings::ServiceFacts;
 use super::nat_rules::{SourceNatCacheKey, UnservedRedirects};
 use super::source_nat::EgressAndDefaultTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
@@ -34,8 +35,11 @@ pub struct Reachability<'a> {
     pub(super) internal_addresses: RangeSet,
     /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
     pub(super) regions: Vec<FlowsWithSameOutcome>,
-    pub(super) service_facts: ServiceFactsAndOverlaps<'a>,
+    pub(super) service_facts: ServiceFacts<'a>,
     pub(super) unserved_redirects: UnservedRedirects,
+    pub(super) denial_lists: DenialLists<'a>,
+    /// The access policies that have `deny` entries.
+    pub(super) mixed_access_lists: Vec<&'a ServiceAccessList>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +65,15 @@ pub(super) struct RoutingOutcome {
     /// Whether the flow reaches its destination if policy allows it.
     pub(super) is_deliverable: bool,
     /// The flows that are allowed if no firewall rule matches.
-    allowed_by_default: Node,
+    pub(super) allowed_by_default: Node,
+    /// The index of the access policy in [`Reachability::mixed_access_lists`], if it is there.
+    pub(super) mixed_access: Option<usize>,
+    /// The denials that hold whatever allows a flow.
+    pub(super) denials: DenialListId,
+    /// The flows that a default service allows, and does not deliver because they go to an inner network.
+    pub(super) kept_from_inner_network: Node,
+    /// Keeps the flows of different services apart where a restriction applies, so that each service is reported.
+    restricted_service: Option<*const Service>,
     /// The flows, within a class of equivalent flows, to which this outcome applies. NAT rules can give the rest of the
     /// class a different outcome.
     pub(super) scope: Node,
@@ -85,6 +97,10 @@ impl RoutingOutcome {
             source_nat: None,
             is_deliverable: false,
             allowed_by_default: Node::NO_FLOWS,
+            mixed_access: None,
+            denials: None,
+            kept_from_inner_network: Node::NO_FLOWS,
+            restricted_service: None,
             scope: Node::ALL,
         }
     }
@@ -102,13 +118,15 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) unserved_redirects: UnservedRedirects,
     /// The flows that look like replies of a local server of an encrypted service.
     pub(super) encrypted_replies: Node,
+    pub(super) denial_lists: DenialLists<'a>,
+    mixed_access_lists: Vec<&'a ServiceAccessList>,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
-    access_cache: HashMap<(*const ServiceAccessList, Option<&'a Name>), Node>,
+    access_cache: HashMap<(*const ServiceAccessList, Option<&'a Name>), (Node, Option<usize>)>,
     /// A cache of first-match rule diagrams, keyed by delivery target and the positions of the applicable rules.
     rule_cache: HashMap<(DeliveryTarget, Vec<usize>), Node>,
-    service_facts: ServiceFactsAndOverlaps<'a>,
+    service_facts: ServiceFacts<'a>,
 }
 
 impl PolicyAnalyzer {
@@ -130,12 +148,14 @@ impl PolicyAnalyzer {
             diagrams: &mut self.diagrams,
             rule_egresses,
             unserved_redirects: UnservedRedirects::new(),
+            denial_lists: DenialLists::default(),
+            mixed_access_lists: Vec::new(),
             has_egress_conditions: input.has_egress_conditions(),
             local_services: BTreeMap::new(),
             access_cache: HashMap::default(),
             rule_cache: HashMap::default(),
             source_nat_flow_cache: HashMap::default(),
-            service_facts: ServiceFactsAndOverlaps::default(),
+            service_facts: ServiceFacts::default(),
         };
         for service in &input.local_services {
             let entry = builder.local_services.entry(service.address);
@@ -145,7 +165,7 @@ impl PolicyAnalyzer {
         let mut cells = vec![DestinationRangesByOutcome::new(); senders.len()];
         for class in input.destination_classes() {
             let destination = input.destination_class(class);
-            let steps = destination.services.len()
+            let steps = destination.service_count
                 + senders.len() * destination.services_by_transport_range.len();
             if !builder
                 .diagrams
@@ -153,9 +173,7 @@ impl PolicyAnalyzer {
             {
                 break;
             }
-            builder
-                .service_facts
-                .record_destination(input, &destination);
+            builder.service_facts.record_destination(&destination);
             for (sender, cells) in senders.iter().zip(&mut cells) {
                 if sender.sample_address.is_ipv4() == destination.sample_address.is_ipv4() {
                     builder.group_destination_by_outcome(sender, &destination, cells);
@@ -173,6 +191,8 @@ impl PolicyAnalyzer {
             regions,
             service_facts: builder.service_facts,
             unserved_redirects: builder.unserved_redirects,
+            denial_lists: builder.denial_lists,
+            mixed_access_lists: builder.mixed_access_lists,
         }
     }
 }
@@ -252,12 +272,20 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         if !decider.can_forward_untranslated(sender.interface, selection, key) {
             return None;
         }
-        let mut parts = vec![self.allowed_flows(&selection.service?.service.access, sender.tenant)];
+        let mut parts = vec![
+            self.allowed_flows(&selection.service?.service.access, sender.tenant)
+                .0,
+        ];
         for delivery in self.possible_delivery_paths(selection, key) {
             let egress = delivery.egress.map(|it| it.hop.interface);
             let rules =
                 self.first_firewall_match_diagram(sender, (DeliveryTarget::UNTRANSLATED, egress));
-            parts.push(self.diagrams.allowed_flows(rules, Node::NO_FLOWS));
+            let denials = self.service_denials(sender, key, &delivery);
+            parts.push(self.denial_lists.allowed_flows(
+                self.diagrams,
+                denials,
+                (rules, Node::NO_FLOWS),
+            ));
         }
         Some(self.diagrams.combine_by_first_match(&parts))
     }
@@ -350,6 +378,11 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         }
         let service = delivery.service();
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
+        let bypassed = delivery.classification.service.filter(|it| {
+            *it.route == ServiceRouting::Fib
+                && delivery.no_service_reason == Some(DropReason::InnerDestination)
+        });
+        let kept = bypassed.map(|it| self.allowed_flows(&it.service.access, sender.tenant).0);
         let egress = delivery.egress.map(|it| it.hop.interface);
         let target = self.delivery_target(key, delivery);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
@@ -361,15 +394,21 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         };
         let delivered = self.without_exposed_flows(delivered, sender, (key, delivery));
         let source_nat = self.egress_and_default_translation(sender, key, delivery);
+        let denials = self.service_denials(sender, key, delivery);
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),
             source_nat: source_nat.filter(|_| is_routed),
-            allowed_by_default: admitted.unwrap_or(Node::NO_FLOWS),
+            allowed_by_default: admitted.map_or(Node::NO_FLOWS, |it| it.0),
+            mixed_access: admitted.and_then(|it| it.1),
+            denials,
+            restricted_service: service
+                .filter(|_| denials.is_some())
+                .map(std::ptr::from_ref),
+            kept_from_inner_network: kept.unwrap_or(Node::NO_FLOWS),
             ..RoutingOutcome::undeliverable(target)
         };
-        let is_open = delivered != Node::NO_FLOWS && outcome.allowed_by_default != Node::NO_FLOWS;
         self.service_facts
-            .record_delivery(self.input, sender, (key, delivery), is_open);
+            .record_delivery(delivery, decider.exposes(key, delivery));
         self.split_by_deliverability(outcome, delivered)
     }
 
@@ -424,10 +463,20 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         for service in services.unwrap_or_default() {
             let is_offered = service.interfaces.contains(ingress);
             if is_offered || !service.allows_port_reuse_on_other_interfaces {
-                let default =
-                    is_offered.then(|| self.allowed_flows(&service.access, sender.tenant));
-                let taken = transports.intersection(&service.protocols_and_ports);
-                add(outcome(default), &taken);
+                let mut offered = outcome(None);
+                if is_offered {
+                    let (default, mixed_access) =
+                        self.allowed_flows(&service.access, sender.tenant);
+                    offered = RoutingOutcome {
+                        mixed_access,
+                        denials: self.host_service_denials(sender.tenant, address, &service.access),
+                        ..outcome(Some(default))
+                    };
+                }
+                add(
+                    offered,
+                    &transports.intersection(&service.protocols_and_ports),
+                );
                 transports = transports.difference(&service.protocols_and_ports);
             }
         }
@@ -446,14 +495,24 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         add(outcome(None), &transports);
     }
 
-    fn allowed_flows(&mut self, access: &'a ServiceAccessList, tenant: Option<&'a Name>) -> Node {
+    /// The flows of `tenant` that `access` allows, and its index among the policies with `deny` entries.
+    fn allowed_flows(
+        &mut self,
+        access: &'a ServiceAccessList,
+        tenant: Option<&'a Name>,
+    ) -> (Node, Option<usize>) {
         let entry = self.access_cache.entry((access, tenant));
         *entry.or_insert_with(|| {
             let parts = access.first_match_sources_per_rule(tenant);
             let numbered = parts.iter().enumerate();
             let allowed = numbered.filter(|(position, _)| access.is_allow_rule(*position));
-            self.diagrams
-                .flows_from(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
+            let allowed = allowed.flat_map(|(_, it)| it.ranges()).copied().collect();
+            let index = access
+                .denials()
+                .next()
+                .map(|_| self.mixed_access_lists.len());
+            self.mixed_access_lists.extend(index.map(|_| access));
+            (self.diagrams.flows_from(&allowed), index)
         })
     }
 
@@ -501,7 +560,8 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             let allowed_flows = if outcome.is_deliverable {
                 let matched = self.diagrams.restrict(rules, flows);
                 let default = self.diagrams.restrict(flows, outcome.allowed_by_default);
-                self.diagrams.allowed_flows(matched, default)
+                self.denial_lists
+                    .allowed_flows(self.diagrams, outcome.denials, (matched, default))
             } else {
                 Node::NO_FLOWS
             };
@@ -527,8 +587,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             return Node::NO_FLOWS;
         }
         let applicable = all.iter().enumerate().filter(|(_, rule)| {
-            rule.conditions
-                .matches_sender(sender.interface.plan.giid, sender.tenant)
+            !rule.is_rate_limit()
+                && rule
+                    .conditions
+                    .matches_sender(sender.interface.plan.giid, sender.tenant)
                 && rule.conditions.egress.matches(interface_key(egress))
         });
         let positions = applicable.clone().map(|(position, _)| position).collect();
@@ -536,7 +598,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         *entry.or_insert_with(|| {
             let nodes = applicable.map(|(position, rule)| {
                 let leaf = Node::rule_leaf(position, rule.action == Action::Allow);
-                target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
+                target.rule_diagram(self.diagrams, rule, leaf)
             });
             let nodes: Vec<_> = nodes.collect();
             self.diagrams.combine_by_first_match(&nodes)
@@ -554,17 +616,41 @@ impl<'a> Reachability<'a> {
 }
 
 impl FlowsWithSameOutcome {
+    /// The flows of this region that `rule` matches, whether or not it comes first.
+    pub(super) fn flows_matching_rule(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        sender: &EquivalentSenders<'_>,
+        rule: &FirewallRule,
+    ) -> Node {
+        if !self.may_match(diagrams, sender, &rule.conditions) {
+            return Node::NO_FLOWS;
+        }
+        let matching = self.outcome.target.rule_diagram(diagrams, rule, Node::ALL);
+        diagrams.restrict(self.flows, matching)
+    }
+
+    fn may_match(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        sender: &EquivalentSenders<'_>,
+        conditions: &FlowMatch,
+    ) -> bool {
+        conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
+            && conditions
+                .egress
+                .matches(interface_key(self.outcome.egress))
+            && diagrams.try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS)
+    }
+
     /// The flows of this region that meet `conditions`, with their destination translated as for the target `view`.
     pub(super) fn matching_flows_diagram(
         &self,
         diagrams: &mut DecisionDiagrams,
         sender: &EquivalentSenders<'_>,
-        (conditions, view): (&session::policy::FlowMatch, DeliveryTarget),
+        (conditions, view): (&FlowMatch, DeliveryTarget),
     ) -> Node {
-        let egress = interface_key(self.outcome.egress);
-        let applies = conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
-            && conditions.egress.matches(egress);
-        if !applies || !diagrams.try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS) {
+        if !self.may_match(diagrams, sender, conditions) {
             return Node::NO_FLOWS;
         }
         let matching = view.matching_flows_diagram(diagrams, conditions, Node::ALL);

@@ -3,7 +3,10 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use session::policy::{FlowMatch, RangeSet, address_key, match_values_of_protocol, transport_key};
+use session::policy::{
+    FieldCondition, FirewallRule, FlowMatch, RangeSet, address_key, match_values_of_protocol,
+    transport_key,
+};
 use types::Protocol;
 
 use super::diagram::{DecisionDiagrams, Node};
@@ -42,6 +45,44 @@ impl DeliveryTarget {
     /// Whether the router itself receives the flow.
     pub const fn is_router(self) -> bool {
         matches!(self, Self::Router | Self::Redirected(..))
+    }
+
+    /// Builds a diagram that maps the flows that `rule` matches to `leaf`, also by their public address and port.
+    pub(super) fn rule_diagram(
+        self,
+        diagrams: &mut DecisionDiagrams,
+        rule: &FirewallRule,
+        leaf: Node,
+    ) -> Node {
+        let matching = self.matching_flows_diagram(diagrams, &rule.conditions, leaf);
+        let Self::Host(address, port) = self else {
+            return matching;
+        };
+        let is_port_excluded = |it: u16| {
+            rule.named
+                .ports
+                .exclude
+                .iter()
+                .any(|set| set.contains(it.into()))
+        };
+        if self == Self::UNTRANSLATED
+            || rule.public_views() == [false; 2]
+            || port.is_some_and(is_port_excluded)
+        {
+            return matching;
+        }
+        let servers = FieldCondition {
+            include: Vec::new(),
+            exclude: rule.conditions.destination.exclude.clone(),
+        };
+        let not_excluded = diagrams.flows_to(&address.addresses_before_nat(servers.to_set()));
+        let mut parts = vec![matching];
+        let views = [Self::UNTRANSLATED, Self::Host(address, None)].into_iter();
+        for (view, _) in views.zip(rule.public_views()).filter(|it| it.1) {
+            let flows = view.matching_flows_diagram(diagrams, &rule.conditions, leaf);
+            parts.push(diagrams.restrict(flows, not_excluded));
+        }
+        diagrams.combine_by_first_match(&parts)
     }
 
     /// Builds a diagram that maps flows to `leaf` if their addresses and ports meet `conditions` after this target's

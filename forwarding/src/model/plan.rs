@@ -286,6 +286,8 @@ pub struct Topology {
     /// Whether any uplink is shaped, or any firewall rule sets a priority or DSCP.
     pub(crate) has_shaping_or_marking: bool,
     pub(crate) has_tunnels: bool,
+    /// Whether any interface but a tunnel has source NAT, is an IPv6 client or is one of several uplinks.
+    pub(crate) has_uplink: bool,
 }
 
 impl Topology {
@@ -313,7 +315,14 @@ impl Topology {
         let outer_links = interfaces
             .iter()
             .filter(|it| it.plan.outer_link_of.is_some());
+        let nat = plan.policy.nat();
+        let has_uplink = plan.interfaces.iter().any(|it| {
+            let is_multi_wan = nat.interface(it.giid).is_some_and(|it| it.is_multi_wan);
+            let translates = it.is_source_nat_enabled || nat.has_pool(it.giid);
+            !it.is_tunnel && (translates || it.is_ipv6_client || is_multi_wan)
+        });
         Self {
+            has_uplink,
             outer_links: outer_links.map(|it| it.port).collect(),
             has_shaping_or_marking: has_shaping || plan.policy.firewall().has_markings(),
             has_tunnels: plan.interfaces.iter().any(|it| it.is_tunnel),

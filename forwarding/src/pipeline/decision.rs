@@ -9,8 +9,8 @@ use std::net::IpAddr;
 
 use fib::{Origin, Target};
 use session::policy::{
-    Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal,
-    SourceNatAddress,
+    Classification, Egress, Flow, MatchedRules, NatPool, Policy, PortMode, Refusal,
+    SourceNatAddress, address_key,
 };
 use session::table::{Hops, relay_hop};
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
@@ -213,21 +213,26 @@ impl<'a> ForwardingDecider<'a> {
         Ok((AllowVerdict { service, ..verdict }, delivery))
     }
 
-    /// Applies the firewall rules to a packet for the router itself, and returns the rule that allows it. Without a
-    /// matching rule, the result is `default`.
+    /// Applies the firewall rules to a packet for the router itself, and returns those that allow and limit it.
+    /// Without a matching rule, the result is `default`. Only a rule that names the router opens a host service.
     pub(super) fn authorize_flow_to_router(
         self,
         interface: &'a Interface,
         key: &FlowKey,
         default: Result<(), DropReason>,
-    ) -> Result<Option<&'a FirewallRule>, Refusal<'a>> {
+    ) -> Result<MatchedRules<'a>, Refusal<'a>> {
         self.check_no_stale_address(key)?;
         let flow = self.flow_to_router(interface, key);
-        let rule = self.policy().firewall().first_match(&flow);
-        match rule.map_or(default.err(), |it| it.action.drop_reason()) {
-            None => Ok(rule),
-            Some(reason) => Err(Refusal { reason, rule }),
+        let rules = self.policy().firewall().evaluate(&flow, key.dst);
+        Refusal::check(rules.deciding)?;
+        let is_opened = rules.deciding.is_some_and(|it| {
+            default != Err(DropReason::HostServiceDenied)
+                || it.named.router_addresses.contains(address_key(key.dst.ip))
+        });
+        if !is_opened {
+            default?;
         }
+        Ok(rules)
     }
 
     pub(super) fn flow_to_router(self, interface: &'a Interface, key: &FlowKey) -> Flow<'a> {
@@ -294,7 +299,9 @@ impl<'a> ForwardingDecider<'a> {
         } else {
             self.apply_fib(&mut delivery, classified.dst);
         }
-        if self.leads_to_unshared_network(&delivery) {
+        if self.leads_to_unshared_network(&delivery)
+            || self.enters_other_inner_network(&delivery, &classified)
+        {
             delivery.no_service_reason = Some(DropReason::InnerDestination);
         }
         if delivery.no_service_reason.is_some() {
@@ -381,8 +388,12 @@ impl<'a> ForwardingDecider<'a> {
             ),
         };
         let (policy, no_service) = (self.policy(), delivery.no_service_reason);
-        let verdict =
-            policy.authorize(delivery.classification, (&flow, key.dst.port), no_service)?;
+        let verdict = policy.authorize(
+            delivery.classification,
+            (&flow, key.dst),
+            no_service,
+            || self.is_for_internet(delivery),
+        )?;
         self.check_egress(key, delivery)?;
         let refusal = delivery.drop_reason.map(Refusal::from);
         refusal.map_or(Ok(verdict), Err)

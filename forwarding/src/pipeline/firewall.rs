@@ -31,7 +31,7 @@ impl BatchEnv {
         refusal.reason
     }
 
-    /// Charges a new session to the rate limit of the rule that allows it.
+    /// Charges a new session to the rate limit that applies to it.
     pub(super) fn check_rate_limit(
         &self,
         ingress: Giid,
@@ -39,7 +39,7 @@ impl BatchEnv {
         verdict: &AllowVerdict<'_>,
     ) -> Result<(), DropReason> {
         let charge = |rule| self.take_rate_limit_token((ingress, verdict.tenant), key, rule);
-        verdict.firewall_rule.map_or(Ok(()), charge)
+        verdict.limiting_rule.map_or(Ok(()), charge)
     }
 
     fn take_rate_limit_token(
@@ -52,11 +52,10 @@ impl BatchEnv {
             rule.new_session_rate_limit.as_ref(),
             self.topology.plan.seed,
         );
-        if limit.is_none_or(|it| it.try_admit(key.src.ip, seed, self.now)) {
-            return Ok(());
-        }
-        self.record_rule_hit(sender, key, rule, Some(DropReason::FirewallRateLimited));
-        Err(DropReason::FirewallRateLimited)
+        let is_admitted = limit.is_none_or(|it| it.try_admit(key.src.ip, seed, self.now));
+        let refusal = (!is_admitted).then_some(DropReason::FirewallRateLimited);
+        self.record_rule_hit(sender, key, rule, refusal);
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Applies the firewall rules to a request for the router itself. Without a matching rule, the result is `default`.
@@ -79,17 +78,19 @@ impl BatchEnv {
             let firewall = decider.policy().firewall();
             return default.or_else(|it| firewall.allows_some_ports(&flow).then_some(()).ok_or(it));
         }
-        let rule = decider.authorize_flow_to_router(interface, &key, default);
-        let rule = rule.map_err(|it| self.record_refusal(&from, &key, it))?;
+        let rules = decider.authorize_flow_to_router(interface, &key, default);
+        let rules = rules.map_err(|it| self.record_refusal(&from, &key, it))?;
         let is_first = if let Payload::Tcp { flags, .. } = packet.ip.payload {
             flags.syn()
         } else {
             !matches!(packet.ip.payload, Payload::IcmpError(_))
         };
-        if let Some(rule) = rule.filter(|_| is_first) {
-            let sender = (from.interface, decider.policy().tenant(&from, key.src.ip));
-            self.take_rate_limit_token(sender, &key, rule)?;
-            self.record_rule_hit(sender, &key, rule, None);
+        let sender = || (from.interface, decider.policy().tenant(&from, key.src.ip));
+        if let Some(rule) = rules.limiting.filter(|_| is_first) {
+            self.take_rate_limit_token(sender(), &key, rule)?;
+        }
+        if let Some(rule) = rules.deciding.filter(|_| is_first) {
+            self.record_rule_hit(sender(), &key, rule, None);
         }
         Ok(())
     }

@@ -141,15 +141,24 @@ impl BatchEnv {
             || policy.matches_port_forward(key);
         let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
         let tenant = selection.tenant;
-        let service = selection
-            .service
-            .filter(|_| !is_translated)
-            .map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
+        let denial = (is_denied && is_transit && policy.has_denials()).then(|| {
+            let delivery = self.decider().select_delivery(from, key, None);
+            let decision = self
+                .decider()
+                .authorize(from.interface, key, &delivery, None);
+            decision.err()?.denial
+        });
+        let (denial, selected) = (
+            denial.flatten(),
+            selection.service.filter(|_| !is_translated),
+        );
+        let service = denial.map(|it| it.0).or(selected.map(|it| it.service));
         // A rule that contradicts the reason was never consulted, as for a reply.
         let is_consulted =
             is_transit && !matches!(reason, DropReason::NoService | DropReason::Multicast);
         let access_rule = service.and_then(|it| it.matching_rule(tenant, key.src.ip));
+        let access_rule = denial.map(|it| it.1).or(access_rule);
         let access_rule = access_rule.filter(|it| is_consulted && it.allows != is_denied);
         let is_firewall_drop = FIREWALL_DROP_REASONS.contains(&reason);
         let rule = if is_firewall_drop {
@@ -183,7 +192,7 @@ impl BatchEnv {
         log.drops.add(drop);
     }
 
-    /// The firewall rule that allows or denies the flow `key`, if one matches.
+    /// The firewall rule that limits or denies the flow `key`, if one matches.
     fn matching_firewall_rule<'a>(
         &'a self,
         from: &PolicyIngress<'a>,
@@ -197,14 +206,14 @@ impl BatchEnv {
         let rule = if is_transit && redirect.is_none() {
             let delivery = decider.select_delivery(from, key, None);
             let decision = decider.authorize(from.interface, key, &delivery, None);
-            decision.map_or_else(|it| it.rule, |it| it.firewall_rule)
+            decision.map_or_else(|it| it.rule, |it| it.limiting_rule)
         } else {
             let decision = decider.authorize_flow_to_router(
                 self.topology.by_giid(from.interface)?,
                 key,
                 Ok(()),
             );
-            decision.unwrap_or_else(|it| it.rule)
+            decision.map_or_else(|it| it.rule, |it| it.limiting)
         };
         rule.map(|it| &it.label)
     }

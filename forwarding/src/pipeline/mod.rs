@@ -33,6 +33,7 @@ mod hosts;
 mod icmp_errors;
 mod ingress;
 mod inject;
+mod inner_networks;
 mod limits;
 mod local;
 mod local_sessions;

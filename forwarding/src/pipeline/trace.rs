@@ -212,18 +212,18 @@ impl<O: Outbox> Pipeline<'_, O> {
             &env.decider().key_for_service_match(key),
         );
         let translation = env.trace_destination_nat(interface, key, trace);
-        let service = selection
-            .service
-            .filter(|_| translation.is_none())
-            .map(|it| it.service);
+        let decision = env.decider().decide(interface, key);
+        let denial = decision.as_ref().err().and_then(|it| it.denial);
+        let selected = selection.service.filter(|_| translation.is_none());
+        let service = denial.map(|it| it.0).or(selected.map(|it| it.service));
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
         let allowing = rules
             .filter(|it| it.allows)
             .take(MAX_ALLOWING_RULES_IN_TRACE);
         trace.service_allow_rules = allowing.map(|it| it.text.clone()).collect();
-        let decision = env.decider().decide(interface, key);
         let access_rule = service.and_then(|it| it.matching_rule(selection.tenant, key.src.ip));
+        let access_rule = denial.map(|it| it.1).or(access_rule);
         let rule = match &decision {
             Ok(decision) => Some(decision.verdict.allowing_rule),
             Err(refusal) if refusal.reason == DropReason::StalePrefix => None,
@@ -232,6 +232,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace.deciding_rule = rule.map(|it| it.text.clone());
         let decision = decision?;
         trace.service = Some(decision.verdict.service.clone());
+        trace.has_rate_limit = decision.verdict.limiting_rule.is_some();
         if let ServiceRouting::SvrPeers(preference) = decision.verdict.service_routing {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
@@ -390,7 +391,7 @@ impl BatchEnv {
         decider.check_remote_end(interface, key)?;
         let default = decider.default_tunnel_access(tunnel.plan, interface, key.dst.ip);
         let decision = decider.authorize_flow_to_router(interface, key, default);
-        let rule = decision.unwrap_or_else(|it| it.rule);
+        let rule = decision.map_or_else(|it| it.rule, |it| it.deciding);
         trace.deciding_rule = rule.map(|it| it.label.text.clone());
         decision.map(drop).map_err(DropReason::from)
     }
@@ -407,8 +408,9 @@ impl BatchEnv {
         let decider = self.decider();
         let mut rules = |default| {
             let decision = decider.authorize_flow_to_router(interface, key, default);
-            let rule = decision.unwrap_or_else(|it| it.rule);
+            let rule = decision.map_or_else(|it| it.rule, |it| it.deciding);
             trace.deciding_rule = rule.map(|it| it.label.text.clone());
+            trace.has_rate_limit = decision.is_ok_and(|it| it.limiting.is_some());
             decision.map(drop).map_err(DropReason::from)
         };
         let punted = synthesize_packet(interface, key)

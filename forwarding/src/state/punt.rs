@@ -125,8 +125,8 @@ pub enum PuntVerdict {
     Accept,
     /// The local service receives the packet, under a separate rate limit for each class number.
     AcceptClass(u8),
-    /// The local service receives the packet, in this rate limit class, only if a firewall rule allows it. Otherwise it
-    /// is dropped as `host-service-denied`.
+    /// The local service receives the packet, in this rate limit class, only if a firewall rule allows it and names the
+    /// router. Otherwise it is dropped as `host-service-denied`.
     AcceptIfRuleAllows(u8),
     /// The packet is dropped as `host-service-denied`.
     Deny,

@@ -76,7 +76,7 @@ fn translation_to(public_prefix: &str) -> NatRules {
 #[test]
 fn translated_session_survives_a_takeover_and_ends_with_its_public_prefix() {
     const PUBLIC: &str = "2001:db8:200::9";
-    let services = || vec![public_service("::/0", Vec::new())];
+    let services = || vec![public_service("2001:db8::/32", Vec::new())];
     let mut bench = TestBench::with_rules(services(), translation_to("2001:db8:200::/64"));
     let sent = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, PUBLIC, DMZ_HOST_V6).ttl(63);
     for port in 500..516 {

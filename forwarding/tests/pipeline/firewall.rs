@@ -61,6 +61,7 @@ fn send_udp_from_lan(
 fn catch_all_service_never_routes_traffic_for_an_internal_subnet_to_the_uplink() {
     for services in [
         vec![internet_service()],
+        vec![public_service("0.0.0.0/0", Vec::new())],
         vec![public_service(
             "198.51.100.0/24",
             vec![uplink_route(SERVER, 1, 1)],
@@ -216,6 +217,24 @@ fn firewall_rate_limit_counts_only_new_sessions() {
 }
 
 #[test]
+fn rate_limit_rule_admits_nothing_and_limits_what_a_later_rule_allows() {
+    let limit = FirewallRule {
+        new_session_rate_limit: Some(Arc::new(RateLimit::for_all_sources(1))),
+        ..catch_all_rule(Action::Allow)
+    };
+    let mut bench = bench_with_firewall(Vec::new(), vec![limit.clone()]);
+    assert_eq!(
+        send_udp_from_lan(&mut bench, DMZ_HOST, 1),
+        Err(DropReason::NoService)
+    );
+    bench.commit_firewall(vec![limit, catch_all_rule(Action::Allow)]);
+    assert_eq!(
+        [1, 2].map(|port| send_udp_from_lan(&mut bench, DMZ_HOST, port)),
+        [Ok(Outcome::Sent), Err(DropReason::FirewallRateLimited)]
+    );
+}
+
+#[test]
 fn a_blackhole_route_beats_a_wider_service_and_stops_open_sessions() {
     let mut bench = bench_with_firewall(
         vec![internet_service()],
@@ -336,6 +355,8 @@ fn wan_host_cannot_reach_the_routers_lan_addresses_unless_a_rule_allows_it() {
 #[test]
 fn firewall_rules_filter_requests_to_local_services_but_not_replies_to_the_router() {
     let denied = Err(DropReason::HostServiceDenied);
+    let mut to_router = destination_rule("192.0.2.1/32", Action::Allow);
+    to_router.named.router_addresses = to_router.conditions.destination.to_set();
     for (verdict, rules, expected) in [
         (
             PuntVerdict::Accept,
@@ -346,6 +367,11 @@ fn firewall_rules_filter_requests_to_local_services_but_not_replies_to_the_route
         (
             PuntVerdict::AcceptIfRuleAllows(0),
             vec![catch_all_rule(Action::Allow)],
+            denied,
+        ),
+        (
+            PuntVerdict::AcceptIfRuleAllows(0),
+            vec![to_router],
             Ok(Outcome::Consumed),
         ),
         (

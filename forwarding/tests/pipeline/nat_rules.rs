@@ -52,7 +52,8 @@ fn nat_pool_rules(prefix: &str, is_endpoint_independent: bool, tenants: &[&str])
 }
 
 fn bench_with_nat_rules(rules: NatRules) -> TestBench {
-    TestBench::with_rules(vec![public_service("0.0.0.0/0", Vec::new())], rules)
+    // Unlike a default service, this one also leads to the inner networks.
+    TestBench::with_rules(vec![public_service("192.0.0.0/2", Vec::new())], rules)
 }
 
 fn frame_to_clients_public_ip() -> FrameBuilder {

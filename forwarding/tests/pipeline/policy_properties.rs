@@ -141,6 +141,27 @@ impl RandomGenerator {
         conditions
     }
 
+    /// A rule that may name a port, a public address and the router, or have a rate limit that is never reached.
+    fn rule(&mut self, number: u32, action: Action) -> FirewallRule {
+        let mut rule = FirewallRule::new(number, action, self.flow_match(), "");
+        if self.one_in(3) {
+            let port = self.pick(&DESTINATION_PORTS);
+            let keys = [Protocol::TCP, Protocol::UDP].map(|it| transport_key(it, port));
+            rule.conditions.transport =
+                FieldCondition::matching_values_in(keys.into_iter().map(|it| (it, it)).collect());
+            rule.named.ports = FieldCondition::matching_values_in(singleton_set(port.into()));
+        }
+        rule.named.has_public_address = !rule.conditions.destination.include.is_empty();
+        if self.one_in(2) {
+            rule.named.router_addresses = RangeSet::all();
+        }
+        if action == Action::Allow && self.one_in(6) {
+            let limit = session::policy::RateLimit::for_all_sources(1_000_000);
+            rule.new_session_rate_limit = Some(Arc::new(limit));
+        }
+        rule
+    }
+
     fn transport(&mut self) -> Transport {
         let (first, protocol) = (
             self.pick(&DESTINATION_PORTS),
@@ -211,8 +232,7 @@ impl RandomGenerator {
             for number in 0..self.next_below(new_rules) {
                 let action =
                     self.pick(&[Action::Allow, Action::Allow, Action::Drop, Action::Reject]);
-                let rule =
-                    FirewallRule::new(number.try_into().unwrap(), action, self.flow_match(), "");
+                let rule = self.rule(number.try_into().unwrap(), action);
                 rules.insert(self.next_below(rules.len() + 1), rule);
             }
             let mut fib = fib.clone();
@@ -225,7 +245,9 @@ impl RandomGenerator {
                 tenants: lan_tenants(),
                 ..PolicyInput::default()
             };
+            let disabled = Vec::from_iter(self.one_in(3).then(|| self.service(9, false)));
             let policy = Policy::new(input)
+                .with_disabled_services(&disabled)
                 .with_nat(nat.clone())
                 .with_firewall(Firewall::new(rules.clone()));
             Plan {

@@ -14,6 +14,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(show_trace_and_log_report_the_matching_firewall_rule),
+    case!(restrictions_hold_against_general_permissions),
     case!(policy_change_shows_warnings_failed_assertions_and_access_diff),
     case!(wan_address_change_reports_how_many_sessions_will_end),
 ];
@@ -147,6 +148,69 @@ fn check_trace_suggests_rule(pair: &Pair, active: Side) -> Result<()> {
     )
 }
 
+/// Restrictions, each with a narrower service, a wider prefix or a general rule that must not lift it.
+const RESTRICTIONS_CONFIG: &str = "\
+service rpc address 0.0.0.0/0
+service rpc transport udp port-range 7001
+service rpc access-policy lan permission deny
+service rpc access-policy 0.0.0.0/0 permission allow
+service partner address 203.0.113.0/25
+service partner access-policy lan
+router pair service-route partner service-name partner
+router pair service-route partner use-learned-routes true
+service web interface-address wan
+service web scope public
+service web transport udp port-range 443
+service web access-policy 203.0.113.10/31
+router pair service-route web service-name web
+router pair service-route web nat-target 192.0.2.100
+router pair service-route web port-target 8443
+router pair node NODE device-interface lan network-interface lan host-service ssh access-policy 192.0.2.10/32
+firewall rule 10 source 203.0.113.11
+firewall rule 10 destination-port 443
+firewall rule 10 action drop
+firewall rule 20 action allow
+";
+
+fn restrictions_hold_against_general_permissions(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, RESTRICTIONS_CONFIG)?;
+    let _connection = connect_client_to_server(&pair.network, SERVER.into())?;
+    bind_udp(&pair.network.client, CLIENT.into())?.send_to(b"x", (SERVER, 7001))?;
+    wait::until("the denial among the drops", || {
+        expect_cli_output(
+            &pair,
+            active,
+            "show drops recent",
+            &["access-denied", "deny lan"],
+        )
+        .map(Some)
+    })?;
+    for (flow, expected) in [
+        (
+            "192.0.2.100 203.0.113.10:7001 protocol udp",
+            "Service rpc refuses",
+        ),
+        ("192.0.2.100 192.0.2.1:22", "host-service-denied"),
+        (
+            "203.0.113.10 203.0.113.1:443 protocol udp",
+            "192.0.2.100:8443",
+        ),
+        (
+            "203.0.113.11 203.0.113.1:443 protocol udp",
+            "firewall-dropped",
+        ),
+        (
+            "203.0.113.12 203.0.113.1:443 protocol udp",
+            "Service web refuses",
+        ),
+    ] {
+        expect_cli_output(&pair, active, &format!("trace {flow}"), &[expected])?;
+    }
+    let late = "set firewall rule 30 source 192.0.2.50 action drop";
+    pair.run_cli(active, &["shell", late, "commit"])?
+        .expect_exit(1, &["the earlier rule 20 allows its flows"])
+}
+
 const POLICY_ASSERTION_CONFIG: &str = "\
 firewall assertion no-ssh tenant lan
 firewall assertion no-ssh destination 203.0.113.10
@@ -161,22 +225,13 @@ router pair service-route ssh use-learned-routes true
 ";
 
 /// Valid but questionable settings, each with the text of the warning that validation must print.
-const SETTINGS_WITH_EXPECTED_WARNINGS: [(&[&str], &str); 3] = [
-    (
-        &[
-            "service partner address 203.0.113.128/25",
-            "service partner access-policy lan",
-            "router pair service-route partner service-name partner",
-            "router pair service-route partner use-learned-routes true",
-        ],
-        "service partner: it lifts 'deny lan'",
-    ),
+const SETTINGS_WITH_EXPECTED_WARNINGS: [(&[&str], &str); 2] = [
     (
         &[
             "service internet access-policy lan permission deny",
-            "service internet access-policy 0.0.0.0/0 permission allow",
+            "service internet access-policy 192.0.2.100 permission allow",
         ],
-        "'deny lan' can never match",
+        "'allow 192.0.2.100/32' can never match",
     ),
     (
         &[
@@ -251,6 +306,14 @@ fn check_offline_config_comparison(pair: &Pair, rule: &[String], gain: &str) -> 
     let (exit, text) = validate(rule)?;
     ensure!(exit == Some(0) && text.contains(gain), "{text}");
     let (exit, text) = validate(&["firewall rule 1 action allow".to_owned()])?;
+    ensure!(
+        exit == Some(0) && text.contains("'deny lan' of service ssh holds"),
+        "{text}"
+    );
+    let by_name = rule
+        .iter()
+        .map(|it| it.replace("203.0.113.64/26", "203.0.113.10"));
+    let (exit, text) = validate(&by_name.collect::<Vec<_>>())?;
     ensure!(exit == Some(1) && text.contains("no-ssh"), "{text}");
     Ok(())
 }

@@ -75,10 +75,11 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     let (mut rules, mut deciding, mut conditions) = (0, 0, BTreeSet::new());
     for seed in seeds {
         let mut random = Random::new(seed);
-        let list = RuleList::generate(&mut random);
+        let mut list = RuleList::generate(&mut random);
+        let committed = commit_rule_list(&pair, &mut list);
         let context = || format!("seed {seed}, with these rules:\n{list}");
+        committed.with_context(context)?;
         linux.load_rules(&list).with_context(context)?;
-        commit_rule_list(&pair, &list).with_context(context)?;
         for _ in 0..PROBE_BURSTS_PER_RULE_LIST {
             let probes =
                 both.probes
@@ -108,13 +109,21 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     both.check_every_outcome_occurred()
 }
 
-/// Commits the firewall rule `list`. Retries, because on a busy machine the command may stop waiting for the outcome.
-fn commit_rule_list(pair: &Pair, list: &RuleList) -> Result<()> {
-    let attempt = || {
-        pair.commit(Side::A, &format!("{BASE_CONFIG}{list}"))?
-            .expect_exit(0, &[])
+/// Commits the firewall rule `list`, less the denials that are refused for having no effect. Also retries, because on a
+/// busy machine the command may stop waiting for the outcome.
+fn commit_rule_list(pair: &Pair, list: &mut RuleList) -> Result<()> {
+    let mut attempt = || {
+        let printed = pair.commit(Side::A, &format!("{BASE_CONFIG}{list}"))?;
+        let errors = printed.text.split("error").skip(1);
+        for error in errors.filter(|it| it.contains("it has no effect")) {
+            let rest = error.split_once("firewall rule ").map(|it| it.1);
+            let number = rest.and_then(|it| it.split([':', ' ', '\n']).next()?.parse::<u32>().ok());
+            list.rules.retain(|it| Some(it.number) != number);
+        }
+        printed.expect_exit(0, &[])
     };
-    (0..5).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
+    let first = attempt();
+    (0..5).fold(first, |outcome, _| outcome.or_else(|_| attempt()))
 }
 
 /// The state of a comparison between Linux and Tandem: the hosts around each router and the probes sent through both.

@@ -15,6 +15,7 @@ use session::policy::{
 use types::{Name, Protocol};
 
 use super::dynamic_addresses::DynamicSets;
+use super::negation::unnamed_family;
 use super::redundancy::GroupAssignment;
 
 /// The addresses of each resolved host name and downloaded list, under the keys of [`super::fetched`].
@@ -25,6 +26,7 @@ const ECHO_REQUEST_TYPES: (u8, u8) = (8, 128);
 
 /// Compiles firewall rules, resolving the set and interface names in their conditions.
 pub(crate) struct FirewallCompiler<'a> {
+    firewall: &'a Firewall,
     router: &'a Router,
     /// The router's own addresses, on both nodes.
     router_addresses: Arc<RangeSet>,
@@ -48,6 +50,7 @@ impl<'a> FirewallCompiler<'a> {
         let missing = members.iter().filter(|(_, it)| it.is_missing);
         let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
         let mut compiler = Self {
+            firewall,
             router,
             dynamic_sets: DynamicSets::new(firewall, router, &missing),
             router_addresses: Arc::new(own_addresses(router)),
@@ -127,14 +130,46 @@ impl<'a> FirewallCompiler<'a> {
             });
         let definition = format!("{:?}", from.conditions);
         let mut conditions = self.flow_match(&from.conditions);
-        let admits = action == to::Action::Allow;
+        let admits = action == to::Action::Allow && limit.is_none();
+        // Only a rule that admits flows is narrowed: a denial or a limit covers both families.
+        if admits {
+            for terms in [&from.conditions.sources, &from.conditions.destinations] {
+                let family = unnamed_family(self.firewall, terms);
+                let excluded = family.map(|it| Arc::new(RangeSet::of_prefixes([it])));
+                conditions.source.exclude.extend(excluded);
+            }
+        }
         self.dynamic_sets
             .fail_closed(&from.conditions, &mut conditions, admits);
         to::FirewallRule {
+            named: self.named_destinations(&from.conditions),
             logs_matches: from.log,
             marking: from.marking,
             new_session_rate_limit: limit.map(Arc::new),
             ..to::FirewallRule::new(from.number, action, conditions, &definition)
+        }
+    }
+
+    fn named_destinations(&self, from: &FlowConditions) -> to::NamedDestinations {
+        let ports = compile_condition(&from.destination_ports, |it| self.resolve_ports(it));
+        let listed = from.destinations.iter().filter(|it| !it.is_negated);
+        let (mut router_addresses, mut has_public_address) = (RangeSet::default(), false);
+        for value in listed.map(|it| &it.value) {
+            // `router` without a port means the router's own services.
+            has_public_address |= *value != AddressMatch::Router || !ports.include.is_empty();
+            let parts = self.resolve_addresses(value);
+            let is_own = |&(first, last): &Range| {
+                let mut own = self.router_addresses.ranges().iter();
+                own.any(|it| it.0 <= first && last <= it.1)
+            };
+            if parts.iter().flat_map(|it| it.ranges()).all(is_own) {
+                router_addresses = router_addresses.union(&union_of_sets(parts));
+            }
+        }
+        to::NamedDestinations {
+            router_addresses,
+            ports,
+            has_public_address,
         }
     }
 

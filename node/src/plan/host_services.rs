@@ -108,7 +108,11 @@ impl HostServices {
                 .allows_sender(candidate.tenant, flow.src.ip)
             {
                 return PuntVerdict::AcceptClass(service.kind as u8);
-            } else if service.is_enabled {
+            } else if service.is_enabled
+                && !service
+                    .access_policy
+                    .denies_explicitly(candidate.tenant, flow.src.ip)
+            {
                 verdict = PuntVerdict::AcceptIfRuleAllows(service.kind as u8);
             } else if verdict == PuntVerdict::Ignore {
                 verdict = PuntVerdict::Deny;

@@ -22,6 +22,8 @@ pub(crate) fn compile(
     let resolver = ServiceResolver::new(authority, router, node);
     let services = authority.services.iter();
     let services: Vec<_> = services.map(|it| compile_service(it, &resolver)).collect();
+    let disabled = authority.disabled_services.iter();
+    let disabled: Vec<_> = disabled.map(|it| compile_service(it, &resolver)).collect();
     let tenants = authority.tenants.iter().map(|it| compile_tenant(it, node));
     let nat = super::nat::compile(&resolver, router, &services);
     let (types, rules) = (&authority.session_types, &authority.firewall.rules);
@@ -38,6 +40,7 @@ pub(crate) fn compile(
     let names_hosts = compiler.names_hosts(rules.iter().map(|it| &it.conditions).chain(of_nat));
     policy
         .with_named_hosts(names_hosts)
+        .with_disabled_services(&disabled)
         .with_peer_routes(resolver.compile_peer_routes())
         .with_nat(nat)
         .with_stale_addresses(super::delegation::stale_addresses(router))
@@ -74,10 +77,7 @@ fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::TenantPrefi
 fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
-        default_access: match from.default_access {
-            DefaultAccess::Private => to::DefaultAccess::Private,
-            DefaultAccess::Public => to::DefaultAccess::Public,
-        },
+        default_access: default_access(from),
         prefixes: resolver.destination_prefixes(from),
         transports: compile_transports(&from.transports),
         access: from
@@ -93,6 +93,22 @@ fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::Servic
             TransportStateEnforcement::Block => to::MidFlowTcpHandling::Block,
             TransportStateEnforcement::Allow => to::MidFlowTcpHandling::Allow,
         },
+    }
+}
+
+/// The access of senders that match no entry. A list of allowed senders restricts a public service to them, unless the
+/// service covers all destinations.
+pub(crate) fn default_access(service: &Service) -> to::DefaultAccess {
+    let is_restricted = || {
+        let rules = service.access_policies.iter().map(compile_access_rule);
+        service.addresses.iter().all(|it| it.prefix_len() > 0)
+            && to::ServiceAccessList::new(rules.collect(), to::DefaultAccess::Public)
+                .lists_allowed_senders()
+    };
+    if service.default_access == DefaultAccess::Public && !is_restricted() {
+        to::DefaultAccess::Public
+    } else {
+        to::DefaultAccess::Private
     }
 }
 

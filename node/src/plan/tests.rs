@@ -82,7 +82,7 @@ fn evaluate_policy<'a>(
         key: *key,
         facts: session::policy::FlowFacts::default(),
     };
-    Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
+    Ok(policy.authorize(selection, (&flow, key.dst), None, || true)?)
 }
 
 #[test]

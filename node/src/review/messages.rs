@@ -125,11 +125,29 @@ pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
     )
 }
 
-#[expect(clippy::too_many_lines, reason = "one text for each finding")]
-pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem {
+pub(super) fn finding_problem(finding: &PolicyFinding, router: &Name) -> Problem {
     let rule = |number| format!("firewall rule {number}");
     let service = |name| format!("service {name}");
     match finding {
+        PolicyFinding::LiftedRule {
+            rule: number,
+            lifted_by,
+        } => Problem {
+            severity: Severity::Error,
+            ..warning(
+                &rule(number),
+                format!("it has no effect, because the earlier rule {lifted_by} allows its flows"),
+                format!(
+                    "to enforce it, type 'move firewall rule {number} to NUMBER' with a number below {lifted_by}; to keep \
+                     the flows allowed, 'delete firewall rule {number}'"
+                ),
+            )
+        },
+        PolicyFinding::IdleRateLimit(number) => warning(
+            &rule(number),
+            "it limits nothing, because no service or later rule allows its flows",
+            "for a port forward, name the server and its port, not the public ones; a rate-limit admits nothing itself",
+        ),
         PolicyFinding::ShadowedRule {
             rule: number,
             shadowed_by,
@@ -143,23 +161,12 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
         PolicyFinding::UnmatchedRule(number) => warning(
             &rule(number),
             "it can never match, because no flow that can arrive meets all its conditions",
-            "check its interfaces, address families and ICMP types, and that it names the destination after NAT",
+            "check its interfaces, address families and ICMP types, and that an allow rule names the destination after NAT",
         ),
         PolicyFinding::UndeliverableRule(number) => warning(
             &rule(number),
             "it allows nothing, because the flows that reach it have no route, or the router does not offer that service there",
-            "check the earlier rules, and add the route or the host-service",
-        ),
-        PolicyFinding::RuleMissesPortForward {
-            rule: number,
-            target,
-        } => warning(
-            &rule(number),
-            "it does not stop a port forward, because rules see the destination after NAT",
-            format!(
-                "name destination {} and destination-port {}",
-                target.ip, target.port
-            ),
+            "check the earlier rules, and add the route or the host-service; for a port forward, name the server and its port",
         ),
         PolicyFinding::UnallowedDestinationNat(number) => warning(
             &format!("router {router} nat-rule {number}"),
@@ -187,18 +194,7 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
             format!(
                 "its access-policy '{entry}' can never match, because '{shadowed_by}' takes precedence"
             ),
-            "any prefix outranks a tenant: write tenant@prefix, or use a firewall rule",
-        ),
-        PolicyFinding::OverriddenDenial {
-            service: name,
-            wider,
-            entry,
-        } => warning(
-            &service(name),
-            format!(
-                "it lifts '{entry}' of service {wider}, because only the narrowest service decides"
-            ),
-            "move the denial to a firewall rule, which applies to all services",
+            "an exception to a denial repeats its tenant and lies within its prefix, as in tenant@prefix",
         ),
         PolicyFinding::NoRoute(name) => warning(
             &service(name),
@@ -216,17 +212,6 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
                 "its destinations are private, and router {router} has only routes that would send it to the WAN in the clear, so its traffic is dropped"
             ),
             "route it to a peer or into the site; if it is meant for the Internet, give its service-route a next-hop",
-        ),
-        PolicyFinding::JoinsTenants {
-            service: name,
-            from,
-            to,
-        } => warning(
-            &service(name),
-            format!(
-                "it covers all destinations and follows the FIB, so tenant {from} reaches the network of tenant {to}"
-            ),
-            "give its service-route a next-hop, or add a narrower service for the inner networks",
         ),
     }
 }

@@ -3,6 +3,7 @@
 mod delegation;
 mod egress;
 mod matrix;
+mod restrictions;
 
 use super::*;
 
@@ -489,8 +490,6 @@ fn firewall_rules_that_cannot_match_cause_warnings() {
     for impossible in [
         ["source 192.0.2.11", "destination ::/0"],
         ["tenant guest", "ingress-interface staff"],
-        ["source router", "destination 198.51.100.7"],
-        ["protocol icmp", "icmp-type time-exceeded"],
     ] {
         let lines = [
             firewall_rule_lines(10, &impossible),
@@ -520,11 +519,11 @@ fn firewall_rules_that_cannot_match_cause_warnings() {
 fn services_with_shadowed_access_policies_or_wrong_routes_cause_warnings() {
     let any = [
         "service internet access-policy guest permission deny",
-        "service internet access-policy 0.0.0.0/0 permission allow",
+        "service internet access-policy 198.19.30.5 permission allow",
     ];
     assert_only_problem(
         &review_office_change(&any),
-        &["service internet", "'deny guest' can never match"],
+        &["service internet", "'allow 198.19.30.5/32' can never match"],
     );
     let partner = [
         "service partner address 198.51.100.0/24",
@@ -532,21 +531,6 @@ fn services_with_shadowed_access_policies_or_wrong_routes_cause_warnings() {
         "router pair service-route partner service-name partner",
     ];
     let by_fibre = "router pair service-route partner next-hop a fibre";
-    let lifted = [
-        &partner[..],
-        &[
-            by_fibre,
-            "service internet access-policy 192.0.2.11 permission deny",
-        ],
-    ]
-    .concat();
-    assert_only_problem(
-        &review_office_change(&lifted),
-        &[
-            "service partner",
-            "lifts 'deny 192.0.2.11/32' of service internet",
-        ],
-    );
     assert_eq!(
         review_office_change(&[&partner[..], &[by_fibre]].concat()).problems,
         []
@@ -570,42 +554,6 @@ fn services_with_shadowed_access_policies_or_wrong_routes_cause_warnings() {
         &review_office_change(&unrouted),
         &["service partner", "usable route"],
     );
-}
-
-#[test]
-fn service_that_reaches_a_tenant_network_causes_a_warning() {
-    let joined = [
-        "service inside enabled false",
-        "delete router pair service-route internet6 next-hop a fibre",
-        "router pair service-route internet6 use-learned-routes true",
-    ];
-    assert_only_problem(
-        &review_office_change(&joined),
-        &["service internet6", "reaches the network of tenant"],
-    );
-}
-
-#[test]
-fn drop_rule_on_the_pre_nat_address_or_port_of_a_port_forward_causes_a_warning() {
-    let closing = |address: &str, port: u16| {
-        let settings = [
-            "ingress-interface fibre",
-            &format!("destination {address}"),
-            &format!("destination-port {port}"),
-            "action drop",
-        ];
-        review_office_change(&firewall_rule_lines(10, &settings))
-    };
-    for address in ["203.0.113.1", "198.19.20.80"] {
-        assert_only_problem(
-            &closing(address, 80),
-            &[
-                "rule 10",
-                "destination 198.19.20.80 and destination-port 8080",
-            ],
-        );
-    }
-    assert_eq!(closing("198.19.20.80", 8080).problems, []);
 }
 
 #[test]

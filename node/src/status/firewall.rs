@@ -98,6 +98,7 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     let position = running.binary_search_by_key(&rule.number, |it| it.number);
     let label = position.ok().and_then(|it| Some(&running.get(it)?.label));
     let action = match rule.action {
+        RuleAction::Allow if rule.max_new_sessions_per_second.is_some() => "limit",
         RuleAction::Allow => "allow",
         RuleAction::Drop => "drop",
         RuleAction::Reject => "reject",

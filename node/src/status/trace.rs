@@ -67,7 +67,7 @@ pub(crate) async fn trace_flow(
         nat_source: trace.source_after_nat.map(|it| it.to_string()),
         nat_destination: trace.destination_after_nat.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
-        notes: trace_notes(ctx, &trace, is_candidate),
+        notes: trace_notes(&trace, is_candidate),
         ..TraceReply::default()
     })
 }
@@ -250,7 +250,7 @@ fn allowing_rule_names_text(trace: &Trace) -> String {
 
 fn explain_internal_to_uplink_drop(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
     format!(
-        "{destination} is in an inner network, and service {} would send the packet to an uplink.\nTo connect the networks, \
+        "{destination} is in an inner network, to which service {} does not deliver.\nTo connect the networks, \
          add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
         text_or_empty(trace.service.as_ref()),
         text_or_empty(trace.ingress.as_ref()),
@@ -270,12 +270,7 @@ fn destination_for_suggested_rule(ctx: &NodeView, address: IpAddr) -> String {
     connected.map_or_else(|| address.to_string(), |it| format!("subnet:{}", it.name))
 }
 
-fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
-    let policy = ctx.data_plane.flows().policy();
-    let mut rules = policy.firewall().rules().iter();
-    let is_limited = rules.any(|it| {
-        it.new_session_rate_limit.is_some() && Some(&it.label.text) == trace.deciding_rule.as_ref()
-    });
+fn trace_notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
     let unserved = [
         DropReason::HostServiceDenied,
         DropReason::NoService,
@@ -289,12 +284,12 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
             "No service delivers the flow. The rule allows it, and it follows the FIB.",
         ),
         (
-            is_limited && !is_candidate && trace.drop_reason.is_none(),
-            "The rule has a rate-limit, which was not tested. 'show firewall' counts its drops.",
+            trace.has_rate_limit && !is_candidate && trace.drop_reason.is_none(),
+            "A firewall rule has a rate-limit for the flow, which was not tested. 'show firewall' counts its drops.",
         ),
         (
             trace.is_for_router && trace.deciding_rule.is_some() && is_unserved,
-            "The rule allows the flow, but only a host-service on the ingress interface opens a port.",
+            "The rule allows the flow, but only a host-service on the ingress interface opens a port, and its 'deny' entries hold.",
         ),
         (
             trace.is_standby,

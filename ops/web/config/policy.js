@@ -23,8 +23,13 @@ export function transports(service) {
 
 /** @param {Entry} service */
 export function access(service) {
-  const rules = service.all("access-policy").map((it) => `${it.text("permission")} ${it.name}`);
-  return [...rules, `${service.text("scope") === "public" ? "allow" : "deny"} ${rules.length ? "others" : "all"}`].join(", ");
+  const entries = service.all("access-policy");
+  const rules = entries.map((it) => `${it.text("permission")} ${it.name}`);
+  // Allowed sources restrict a public service, unless it covers all destinations. Beside a denial, they may be exceptions to it.
+  const allowed = entries.filter((it) => it.text("permission") !== "deny").length;
+  const isOpen = service.text("scope") === "public" && (allowed === 0 || /\/0\b/.test(String(service.data?.address ?? "")));
+  const isUnclear = service.text("scope") === "public" && !isOpen && allowed < entries.length;
+  return [...rules, ...(isUnclear ? [] : [`${isOpen ? "allow" : "deny"} ${rules.length ? "others" : "all"}`])].join(", ");
 }
 
 /** @param {Entry} service Returns its routes on all routers. */
@@ -104,7 +109,7 @@ export function services(context) {
     }),
     listCard(context, {
       title: "Access policies",
-      note: "The most specific service for the destination applies, and then its entry with the most specific source.",
+      note: "The most specific service for the destination applies. A denial also holds for narrower services.",
       rows: authority.all("service access-policy"),
       columns: {
         Source: "source",

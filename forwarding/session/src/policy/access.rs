@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use types::Name;
 
 use super::input::{AccessRule, DefaultAccess};
@@ -14,27 +15,77 @@ use super::tenants::{is_self_or_ancestor, tenant_depth};
 #[derive(Clone, Debug)]
 pub struct ServiceAccessList {
     rules: Vec<AccessRule>,
+    /// The positions of the rules that deny.
+    denials: Vec<usize>,
     default_allows: bool,
 }
 
 impl ServiceAccessList {
-    /// Sorts the access rules by precedence: longer prefix first, then deeper tenant, then deny before allow.
+    /// Sorts the access rules: longer prefix first, then deeper tenant, then deny before allow.
     pub fn new(mut rules: Vec<AccessRule>, scope: DefaultAccess) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
             let tenant = rule.tenant.as_ref().map_or(0, tenant_depth);
             (Reverse(prefix), Reverse(tenant), rule.allow)
         });
+        let denials = rules.iter().enumerate().filter(|(_, it)| !it.allow);
         Self {
+            denials: denials.map(|(position, _)| position).collect(),
             rules,
             default_allows: scope == DefaultAccess::Public,
         }
     }
 
-    /// The index of the first access rule that matches a sender, or the number of rules if the default applies.
-    pub(super) fn first_match_index(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
-        let found = self.rules.iter().position(|it| it.matches(tenant, source));
+    /// The position of the access rule that decides for a sender, or the number of rules if the default applies. A
+    /// denial decides unless an exception to it matches.
+    pub(super) fn deciding_position(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
+        let denial = self
+            .denials()
+            .find(|it| self.denies_at(*it, tenant, source));
+        let allows = |it: &AccessRule| it.allow && it.matches(tenant, source);
+        let found = denial.or_else(|| self.rules.iter().position(allows));
         found.unwrap_or(self.rules.len())
+    }
+
+    /// The positions of the rules that deny.
+    pub fn denials(&self) -> impl Iterator<Item = usize> {
+        self.denials.iter().copied()
+    }
+
+    /// Whether the denial at `position` applies to a sender. The default applies if no rule matches.
+    pub(super) fn denies_at(&self, position: usize, tenant: Option<&Name>, source: IpAddr) -> bool {
+        let mut matching = self.rules.iter().filter(|it| it.matches(tenant, source));
+        match self.rules.get(position) {
+            Some(rule) => {
+                rule.matches(tenant, source) && !matching.any(|it| it.is_exception_to(rule))
+            }
+            None => matching.next().is_none(),
+        }
+    }
+
+    /// The source addresses of `tenant` to which the denial at `position` applies.
+    pub fn sources_denied_at(&self, position: usize, tenant: Option<&Name>) -> RangeSet {
+        let denial = self.rules.get(position);
+        let matching = denial.map_or_else(RangeSet::all, |it| it.matching_sources(tenant));
+        if matching.is_empty() {
+            return matching;
+        }
+        let others = self.rules.iter();
+        let others = others.filter(|it| denial.is_none_or(|denial| it.is_exception_to(denial)));
+        let others = others.flat_map(|it| it.matching_sources(tenant).ranges().to_vec());
+        matching.difference(&others.collect())
+    }
+
+    /// Whether a `deny` rule refuses the sender, as opposed to the default.
+    pub fn denies_explicitly(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
+        self.denials().any(|it| self.denies_at(it, tenant, source))
+    }
+
+    /// Whether some rule allows senders without being an exception to a denial.
+    pub fn lists_allowed_senders(&self) -> bool {
+        let denials = || self.denials().filter_map(|it| self.rules.get(it));
+        let mut allowing = self.rules.iter().filter(|it| it.allow);
+        allowing.any(|rule| !denials().any(|it| rule.is_exception_to(it)))
     }
 
     /// The access rules of `service` with their display names, in order of precedence and with the default last.
@@ -57,16 +108,20 @@ impl ServiceAccessList {
         rule.map_or(self.default_allows, |it| it.allow)
     }
 
-    /// For each rule position, the source addresses of `tenant` for which that rule is the first match.
+    /// For each rule position, the source addresses of `tenant` for which that rule decides.
     pub fn first_match_sources_per_rule(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
         let mut rest = RangeSet::all();
-        let mut parts = Vec::with_capacity(self.rules.len() + 1);
-        for rule in &self.rules {
-            let sources = rule.matching_sources(tenant);
-            parts.push(rest.intersection(&sources));
-            if !sources.is_empty() {
-                rest = rest.difference(&sources);
+        let mut parts = vec![RangeSet::default(); self.rules.len()];
+        let denied = self
+            .denials()
+            .map(|it| (it, self.sources_denied_at(it, tenant)));
+        let allowing = self.rules.iter().enumerate().filter(|(_, it)| it.allow);
+        let allowed = allowing.map(|(position, it)| (position, it.matching_sources(tenant)));
+        for (position, sources) in denied.chain(allowed).filter(|(_, it)| !it.is_empty()) {
+            if let Some(part) = parts.get_mut(position) {
+                *part = rest.intersection(&sources);
             }
+            rest = rest.difference(&sources);
         }
         parts.push(rest);
         parts
@@ -74,7 +129,7 @@ impl ServiceAccessList {
 
     /// Whether the sender may use the service.
     pub fn allows_sender(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
-        self.is_allow_rule(self.first_match_index(tenant, source))
+        self.is_allow_rule(self.deciding_position(tenant, source))
     }
 }
 
@@ -86,6 +141,15 @@ impl AccessRule {
             Some(prefix) => RangeSet::of_prefixes([prefix]),
             None => RangeSet::all(),
         }
+    }
+
+    /// Whether this rule allows a part of the senders of `denial`, and names them at least as precisely.
+    fn is_exception_to(&self, denial: &Self) -> bool {
+        let is_in_prefix = |denied: IpNet| self.prefix.is_some_and(|it| denied.contains(&it));
+        self.allow
+            && denial.matches_tenant(self.tenant.as_ref())
+            && denial.prefix.is_none_or(is_in_prefix)
+            && (&self.tenant, self.prefix) != (&denial.tenant, denial.prefix)
     }
 
     fn matches_tenant(&self, tenant: Option<&Name>) -> bool {

@@ -1,12 +1,13 @@
 //! The ordered firewall rules. The first match decides.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use types::DropReason;
 use types::shaping::Marking;
+use types::{DropReason, Endpoint, FlowKey};
 
-use super::flow_match::{Flow, FlowMatch};
-use super::ranges::match_values_of_protocol;
+use super::flow_match::{FieldCondition, Flow, FlowMatch};
+use super::ranges::{RangeSet, address_key, match_values_of_protocol};
 use super::rate_limit::RateLimit;
 use super::rule::RuleLabel;
 use super::rule_index::RuleIndex;
@@ -14,7 +15,7 @@ use super::rule_index::RuleIndex;
 /// What a firewall rule does with a matching flow.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
-    /// Allows the flow, overriding the service's access policy.
+    /// Allows the flow, unless a denial holds that the rule does not name.
     Allow,
     /// Discards the flow's packet silently.
     Drop,
@@ -35,10 +36,39 @@ pub struct FirewallRule {
     pub action: Action,
     /// Whether each match of the rule is logged.
     pub logs_matches: bool,
-    /// The limit on the rate of new sessions that the rule allows, if any.
+    /// The limit on the rate of new sessions. A rule with a limit decides no flow, and only limits the allowed ones.
     pub new_session_rate_limit: Option<Arc<RateLimit>>,
     /// The priority and DSCP of the sessions that the rule allows.
     pub marking: Marking,
+    /// What the rule's destination and destination port name.
+    pub named: NamedDestinations,
+}
+
+/// What the destination conditions of a rule name, which their compiled form does not show.
+#[derive(Clone, Debug, Default)]
+pub struct NamedDestinations {
+    /// The router's addresses that the rule names as such, and not as part of a network.
+    pub router_addresses: RangeSet,
+    /// The destination port numbers that the rule lists and excludes.
+    pub ports: FieldCondition,
+    /// Whether the destination can stand for the public address of a port forward.
+    pub has_public_address: bool,
+}
+
+/// The firewall rules that apply to a flow.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MatchedRules<'a> {
+    /// The first matching rule without a rate limit.
+    pub deciding: Option<&'a FirewallRule>,
+    /// The first matching rule with a rate limit, if it precedes the deciding rule.
+    pub limiting: Option<&'a FirewallRule>,
+}
+
+impl NamedDestinations {
+    /// Whether the rule lists destination ports.
+    pub const fn has_ports(&self) -> bool {
+        !self.ports.include.is_empty()
+    }
 }
 
 /// The firewall rules in order of evaluation, with an index for matching flows.
@@ -82,7 +112,26 @@ impl FirewallRule {
             logs_matches: false,
             new_session_rate_limit: None,
             marking: Marking::default(),
+            named: NamedDestinations::default(),
         }
+    }
+
+    /// Whether the rule only limits the rate of flows that something else allows.
+    pub const fn is_rate_limit(&self) -> bool {
+        self.new_session_rate_limit.is_some()
+    }
+
+    /// Whether the rule also refuses a translated flow by its public port: with its public address, and with that of
+    /// its server.
+    pub fn public_views(&self) -> [bool; 2] {
+        [self.named.has_public_address, self.named.has_ports()]
+            .map(|is_named| is_named && self.action != Action::Allow)
+    }
+
+    fn excludes(&self, server: Endpoint) -> bool {
+        let has = |it: &FieldCondition, key| it.exclude.iter().any(|set| set.contains(key));
+        has(&self.conditions.destination, address_key(server.ip))
+            || has(&self.named.ports, server.port.into())
     }
 }
 
@@ -108,14 +157,50 @@ impl Firewall {
         &self.rules
     }
 
-    /// The first firewall rule that matches `flow`.
-    #[inline]
+    /// The first firewall rule that matches `flow`, except for rate limits without a marking.
     pub fn first_match(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
-        let check = |position: usize| {
-            let rule = self.rules.get(position);
-            rule.filter(|it| it.conditions.matches(flow))
-        };
-        self.index.find(flow, check)
+        let counts = |it: &FirewallRule| !it.is_rate_limit() || it.marking != Marking::default();
+        self.find(flow, counts).map(|(_, rule)| rule)
+    }
+
+    /// The rules that apply to `flow`, whose destination was `arrival` before NAT.
+    #[inline]
+    pub fn evaluate(&self, flow: &Flow<'_>, arrival: Endpoint) -> MatchedRules<'_> {
+        let limiting = Cell::new(None);
+        let mut first = self.find(flow, |rule| {
+            if rule.is_rate_limit() && limiting.get().is_none() {
+                limiting.set(Some(rule));
+            }
+            !rule.is_rate_limit()
+        });
+        let server = flow.key.dst;
+        if arrival != server {
+            let views = [arrival, Endpoint::new(server.ip, arrival.port)];
+            for (view, dst) in views.into_iter().enumerate() {
+                let key = FlowKey { dst, ..flow.key };
+                let found = self.find(&Flow { key, ..*flow }, |it| {
+                    it.public_views().get(view) == Some(&true) && !it.excludes(server)
+                });
+                first = first.into_iter().chain(found).min_by_key(|it| it.0);
+            }
+        }
+        MatchedRules {
+            deciding: first.map(|(_, rule)| rule),
+            limiting: limiting.get(),
+        }
+    }
+
+    /// The first rule that matches `flow` and that `accept` takes, with its position.
+    #[inline]
+    fn find<'a>(
+        &'a self,
+        flow: &Flow<'_>,
+        accept: impl Fn(&'a FirewallRule) -> bool,
+    ) -> Option<(usize, &'a FirewallRule)> {
+        self.index.find(flow, |position| {
+            let rule = self.rules.get(position)?;
+            (rule.conditions.matches(flow) && accept(rule)).then_some((position, rule))
+        })
     }
 
     /// Whether some rule allows `flow` for at least one pair of ports. For non-first fragments, which have no ports.
@@ -124,6 +209,7 @@ impl Firewall {
         self.rules.iter().any(|rule| {
             let transports = &rule.conditions.transport.include;
             rule.action == Action::Allow
+                && !rule.is_rate_limit()
                 && (transports.is_empty()
                     || transports.iter().any(|it| it.intersects_range(protocol)))
                 && rule.conditions.matches_except_ports(flow)
@@ -136,10 +222,10 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use types::digest::splitmix64;
-    use types::{Endpoint, FlowKey, Giid, Protocol};
+    use types::{Giid, Protocol};
 
     use super::*;
-    use crate::policy::{FieldCondition, RangeSet, address_key, transport_key};
+    use crate::policy::transport_key;
 
     struct Random(u64);
 

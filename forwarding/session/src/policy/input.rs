@@ -32,7 +32,7 @@ pub struct ServiceInput {
     pub prefixes: Vec<IpNet>,
     /// The protocols and ports that the service covers; empty means all.
     pub transports: Vec<Transport>,
-    /// The access rules; the most specific match decides.
+    /// The access rules, in any order.
     pub access: Vec<AccessRule>,
     /// Whether the service's sessions may be source-translated at an egress interface with NAT.
     pub allows_source_nat: bool,
@@ -92,6 +92,11 @@ impl Transport {
                 .collect(),
             other => match_values_of_protocol(other).into(),
         }
+    }
+
+    /// Whether the transport is limited to some ports of its protocol.
+    pub(crate) fn has_ports(&self) -> bool {
+        matches!(self.protocol, Protocol::TCP | Protocol::UDP) && self.port_range_width() < u16::MAX
     }
 
     /// The size of the port range minus one. A smaller range is more specific.

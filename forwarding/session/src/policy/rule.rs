@@ -17,7 +17,8 @@ pub struct RuleLabel {
 }
 
 impl RuleLabel {
-    pub(super) fn from_access_rule(service: &Name, rule: &AccessRule) -> Self {
+    /// The label of the entry `rule` in the access policy of `service`.
+    pub fn from_access_rule(service: &Name, rule: &AccessRule) -> Self {
         let source = match (&rule.tenant, rule.prefix) {
             (Some(tenant), Some(prefix)) => format!("{tenant}@{prefix}"),
             (Some(tenant), None) => tenant.to_string(),

@@ -4,6 +4,7 @@
 //! in the order in which they are to be tried. Single ports are indexed, so a
 //! lookup is one longest match, one search and a walk over the port ranges.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -81,9 +82,9 @@ impl FromIterator<ServiceCandidate> for ServicesForPrefix {
 }
 
 impl Service {
-    /// The first entry of the access policy that matches a sender.
+    /// The entry of the access policy that decides for a sender.
     pub fn matching_rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&RuleLabel> {
-        let index = self.access.first_match_index(tenant, source);
+        let index = self.access.deciding_position(tenant, source);
         self.rules.get(index)
     }
 
@@ -96,6 +97,24 @@ impl Service {
     pub fn is_port_forward(&self) -> bool {
         matches!(&self.route, ServiceRouting::ServiceRoutes(routes) if routes.has_nat_target())
     }
+}
+
+impl ServiceMatch<'_> {
+    /// Whether the service publishes a server. One for all destinations redirects outbound traffic instead.
+    pub fn is_port_forward(&self) -> bool {
+        self.prefix_len > 0 && self.service.is_port_forward()
+    }
+
+    /// Whether a match by a prefix of `prefix_len` bits and by `transport` would take precedence.
+    pub(super) fn is_outranked_by(&self, prefix_len: u8, transport: Option<&Transport>) -> bool {
+        (prefix_len, Reverse(width_of(transport)))
+            > (self.prefix_len, Reverse(width_of(self.transport)))
+    }
+}
+
+/// Orders transports from narrow to wide, with "all" last.
+fn width_of(transport: Option<&Transport>) -> u32 {
+    transport.map_or(u32::MAX, |it| it.port_range_width().into())
 }
 
 /// One prefix and transport by which a service can match. A `transport` of `None` matches all.
@@ -247,10 +266,7 @@ fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Se
         }
     }
     for list in own.iter_mut().map(|(_, list)| list) {
-        list.sort_by_key(|it| {
-            let width = it.transport.as_ref().map(Transport::port_range_width);
-            (width.is_none(), width)
-        });
+        list.sort_by_key(|it| width_of(it.transport.as_ref()));
     }
     own
 }
@@ -277,7 +293,7 @@ fn public_ports_by_target(inputs: &[ServiceInput]) -> BTreeMap<Endpoint, BTreeSe
     all
 }
 
-fn compile_service(input: ServiceInput) -> Service {
+pub(super) fn compile_service(input: ServiceInput) -> Service {
     let access = ServiceAccessList::new(input.access, input.default_access);
     Service {
         rules: access.rule_labels_with_default(&input.name),

@@ -126,26 +126,29 @@ fn service_scope_applies_when_no_access_rule_matches() {
 }
 
 #[test]
-fn most_specific_access_rule_decides() {
+fn denial_holds_unless_an_exception_names_its_tenant_and_prefix() {
     let rules = vec![
         access_rule(None, Some("192.0.2.0/24"), false),
         access_rule(None, Some("192.0.2.7/32"), true),
         access_rule(Some("corp"), None, true),
         access_rule(Some("guests.corp"), None, false),
         access_rule(Some("guests.corp"), Some("192.0.2.128/25"), true),
+        access_rule(None, Some("198.51.100.0/25"), true),
     ];
     let access = access::ServiceAccessList::new(rules, DefaultAccess::Private);
     for (tenant, source, expected) in [
         (None, "192.0.2.7", true),
         (None, "192.0.2.8", false),
-        (None, "198.51.100.1", false),
+        (None, "198.51.100.1", true),
+        (None, "198.51.100.200", false),
+        (Some("guests.corp"), "192.0.2.7", false),
         (Some("corp"), "198.51.100.1", true),
         (Some("staff.corp"), "198.51.100.1", true),
         (Some("guests.corp"), "198.51.100.1", false),
         (Some("lobby.guests.corp"), "198.51.100.1", false),
         (Some("guests.corp"), "192.0.2.200", true),
         (Some("staff.corp"), "192.0.2.200", false),
-        (Some("othercorp"), "198.51.100.1", false),
+        (Some("othercorp"), "198.51.100.200", false),
     ] {
         let tenant = tenant.map(Name::from);
         let admitted = access.allows_sender(tenant.as_ref(), source.parse().unwrap());
@@ -401,5 +404,5 @@ fn classify_and_authorize<'a>(
         key: *key,
         facts: FlowFacts::default(),
     };
-    Ok(policy.authorize(selection, (&flow, key.dst.port), None)?)
+    Ok(policy.authorize(selection, (&flow, key.dst), None, || true)?)
 }

@@ -190,10 +190,11 @@ fn serve_prefix_list(listener: &TcpListener) -> Result<()> {
 fn generate_rules(count: u32, sources: Ipv4Addr) -> Result<String> {
     let mut text = String::new();
     for number in 1..=count {
-        let [kind, action, host, x, y, port, protocol, _] = splitmix64(number.into()).to_be_bytes();
+        let [kind, _, host, x, y, port, protocol, _] = splitmix64(number.into()).to_be_bytes();
+        // A commit refuses a denial behind a wider allow rule.
         let mut settings = vec![format!(
             "action {}",
-            if action % 2 == 0 { "allow" } else { "drop" }
+            if 2 * number > count { "allow" } else { "drop" }
         )];
         if kind % 4 < 2 {
             settings.push(format!(

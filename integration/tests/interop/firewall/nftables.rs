@@ -13,8 +13,8 @@ use integration::reply::{array_field, string_field, u64_field};
 use lab::host::{Host, NetChange};
 use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 
-use super::addresses::Network;
-use super::rules::{Action, Condition, MatchField, MatchValue, Rule, RuleList};
+use super::addresses::{FORWARDED_PORT, Network};
+use super::rules::{Action, Condition, MatchField, MatchTerm, MatchValue, Rule, RuleList};
 use crate::gateway::run_on_host;
 
 pub(super) struct NftablesRouter<'a> {
@@ -53,8 +53,11 @@ impl<'a> NftablesRouter<'a> {
         let mut text = include_str!("base.nft").to_owned();
         for rule in &rules.rules {
             writeln!(text, "add counter inet site rule{}", rule.number)?;
-            append_rule_chains(&mut text, rule, "transit")?;
-            append_rule_chains(&mut text, rule, "local")?;
+            append_rule_chains(&mut text, rule, "transit", View::Translated)?;
+            for view in public_views(rule) {
+                append_rule_chains(&mut text, rule, "transit", view)?;
+            }
+            append_rule_chains(&mut text, rule, "local", View::Translated)?;
         }
         std::fs::write(&self.file, text)?;
         run_on_host(self.host, &format!("nft -f {}", self.file.display())).map(drop)
@@ -76,21 +79,106 @@ impl<'a> NftablesRouter<'a> {
     }
 }
 
+/// Which destination of a forwarded flow a rule sees.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum View {
+    Translated,
+    /// The public address and port.
+    Public,
+    /// The server's address and the public port.
+    PublicPort,
+}
+
+/// The values that `rule` lists for `field`, without the negated ones.
+fn listed_values(rule: &Rule, field: MatchField) -> impl Iterator<Item = &MatchValue> {
+    let conditions = rule.conditions.iter().filter(move |it| it.field == field);
+    let terms = conditions.flat_map(|it| &it.terms);
+    terms.filter(|it| !it.is_negated).map(|it| &it.value)
+}
+
+/// The further views by which a denial matches a forwarded flow.
+fn public_views(rule: &Rule) -> impl Iterator<Item = View> {
+    let denies = !matches!(rule.action, Action::Allow);
+    let has_port = listed_values(rule, MatchField::DestinationPort)
+        .next()
+        .is_some();
+    let has_address = listed_values(rule, MatchField::Destination)
+        .any(|it| has_port || *it != MatchValue::Router);
+    let views = [(View::Public, has_address), (View::PublicPort, has_port)];
+    views
+        .into_iter()
+        .filter(move |it| denies && it.1)
+        .map(|it| it.0)
+}
+
+/// Like [`nft_expressions`], for the destination of `view`.
+fn expressions_in_view(field: MatchField, value: &MatchValue, view: View) -> Result<Vec<String>> {
+    if field == MatchField::DestinationPort && view != View::Translated {
+        let has_port = value.expand_nested_sets().iter().any(
+            |it| matches!(it, MatchValue::Ports(first, last) if (*first..=*last).contains(&FORWARDED_PORT)),
+        );
+        return Ok(Vec::from_iter(
+            has_port.then(|| "ct status dnat".to_owned()),
+        ));
+    }
+    let mut all = nft_expressions(field, value)?;
+    if field == MatchField::Destination && view == View::Public {
+        for it in &mut all {
+            if it.starts_with("fib") {
+                "ct status dnat".clone_into(it);
+            } else if it.starts_with("ip") {
+                it.insert_str(0, "ct original ");
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The family to which `terms` limit an `allow` rule: they are all negated, and their literal addresses are of it.
+fn only_negated_family(terms: &[MatchTerm]) -> Option<&'static str> {
+    let values = terms.iter().flat_map(|it| it.value.expand_nested_sets());
+    let address = |value| {
+        if let MatchValue::Prefix(prefix) = value {
+            (prefix.prefix_len() > 0).then(|| prefix.addr())
+        } else if let MatchValue::Range(first, _) = value {
+            Some(first)
+        } else {
+            None
+        }
+    };
+    let family = |it: IpAddr| if it.is_ipv4() { "ipv4" } else { "ipv6" };
+    let mut families: BTreeSet<_> = values.filter_map(address).map(family).collect();
+    let is_limited = families.len() == 1 && terms.iter().all(|it| it.is_negated);
+    families.pop_first().filter(|_| is_limited)
+}
+
 /// Appends to `text` the nftables chains of `rule` for the traffic of `path`, which is `transit` or `local`.
-fn append_rule_chains(text: &mut String, rule: &Rule, path: &str) -> Result<()> {
-    let chain = |step: usize| format!("{path}_{}_{step}", rule.number);
+fn append_rule_chains(text: &mut String, rule: &Rule, path: &str, view: View) -> Result<()> {
+    let chain = |step: usize| format!("{path}_{}_{view:?}_{step}", rule.number);
+    let allows = matches!(rule.action, Action::Allow);
     let last = rule.conditions.len();
     for step in 0..=last {
         writeln!(text, "add chain inet site {}", chain(step))?;
     }
     let mut add = |chain: &str, line: &str| writeln!(text, "add rule inet site {chain} {line}");
-    add(&format!("{path}_rules"), &format!("jump {}", chain(0)))?;
+    let scope = if view == View::Translated {
+        ""
+    } else {
+        "ct status dnat"
+    };
+    add(
+        &format!("{path}_rules"),
+        &format!("{scope} jump {}", chain(0)),
+    )?;
     for (step, Condition { field, terms }) in rule.conditions.iter().enumerate() {
         let (here, next) = (chain(step), format!("goto {}", chain(step + 1)));
         if field.is_port() {
             add(&here, "meta l4proto != { tcp, udp } return")?;
         } else if *field == MatchField::IcmpType {
             add(&here, "meta l4proto != { 1, 58 } return")?;
+        }
+        if let Some(family) = only_negated_family(terms).filter(|_| allows) {
+            add(&here, &format!("meta nfproto != {family} return"))?;
         }
         // A packet for the router has no egress interface.
         let has_field = *field != MatchField::Egress || path == "transit";
@@ -99,7 +187,11 @@ fn append_rule_chains(text: &mut String, rule: &Rule, path: &str) -> Result<()> 
                 .iter()
                 .filter(|it| has_field && it.is_negated == is_negated)
             {
-                for expression in nft_expressions(*field, &term.value)? {
+                let mut expressions = expressions_in_view(*field, &term.value, view)?;
+                if is_negated && view != View::Translated {
+                    expressions.extend(nft_expressions(*field, &term.value)?);
+                }
+                for expression in expressions {
                     add(&here, &format!("{expression} {verdict}"))?;
                 }
             }
@@ -117,6 +209,11 @@ fn append_rule_chains(text: &mut String, rule: &Rule, path: &str) -> Result<()> 
         ],
     };
     add(&chain(last), &format!("counter name rule{}", rule.number))?;
+    let names_router =
+        listed_values(rule, MatchField::Destination).any(|it| *it == MatchValue::Router);
+    if allows && path == "local" && !names_router {
+        add(&chain(last), "jump ssh_policy")?;
+    }
     Ok(verdicts.iter().try_for_each(|it| add(&chain(last), it))?)
 }
 

@@ -35,6 +35,9 @@ service office address 192.0.2.0/24
 service office address 2001:db8:1::/64
 service office access-policy vpn permission allow
 service office access-policy lan permission allow
+firewall rule 900 tenant lan
+firewall rule 900 egress-interface !wan
+firewall rule 900 action allow
 router pair service-route office service-name office
 router pair service-route office use-learned-routes true
 router pair node NODE device-interface wan network-interface wan address 203.0.113.1 gateway 203.0.113.10

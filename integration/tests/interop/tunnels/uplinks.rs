@@ -66,6 +66,10 @@ impl Rig {
              router pair tunnel ike ipsec remote-address {endpoint}
              router pair tunnel ike ipsec local-id pair.example
              router pair tunnel ike ipsec pre-shared-key {SECRET}
+             firewall rule 900 tenant lan
+             firewall rule 900 egress-interface wg
+             firewall rule 900 egress-interface ike
+             firewall rule 900 action allow
              {settings}",
             ours.private, theirs.public
         ));

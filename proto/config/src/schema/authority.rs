@@ -143,7 +143,7 @@ pub static SESSION_TYPE: Branch = Branch::list(
 pub static SERVICE_ENABLED: Leaf = Leaf::new_affecting_sessions(
     "enabled",
     Kind::Flag,
-    "Whether the service is offered; its sessions end with it.",
+    "Whether the service is offered; its sessions end with it, and its denials stay.",
 )
 .default("true");
 
@@ -151,7 +151,7 @@ pub static SERVICE_ENABLED: Leaf = Leaf::new_affecting_sessions(
 pub static SERVICE_DEFAULT_ACCESS: Leaf = Leaf::new_affecting_sessions(
     "scope",
     Kind::Choice(keywords::<DefaultAccess>),
-    "Default when no access-policy matches: deny (private) or allow (public).",
+    "Default when no access-policy matches: deny (private) or allow (public). Allowed sources restrict a public service to them.",
 )
 .default("private");
 
@@ -181,7 +181,7 @@ pub static ACCESS_POLICY: Branch = Branch::list(
     "access-policy",
     &[&ACCESS_SOURCE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ALLOW_OR_DENY)],
-    "Who may use the service; the entry with the most specific source decides.",
+    "Who may use the service. A denial holds unless an allowed source names a part of it.",
 );
 
 /// Whether source NAT applies to a service's sessions.

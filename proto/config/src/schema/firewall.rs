@@ -136,7 +136,7 @@ pub static SOURCE: Leaf = condition_leaf(
 pub static DESTINATION: Leaf = condition_leaf(
     "destination",
     ConditionValueKind::Addresses,
-    "The destination address; rules see it after destination NAT.",
+    "The destination address after destination NAT. A drop or reject rule also matches the public one.",
 );
 
 /// A firewall condition that matches the IP protocol.
@@ -200,7 +200,7 @@ pub static RULE_LOG: Leaf = Leaf::new(
 pub static RATE_LIMIT: Leaf = Leaf::new(
     "rate-limit",
     Kind::number(1, 10_000_000),
-    "New sessions per second that an allow rule admits; it drops the others.",
+    "New sessions per second among the matching flows. Such a rule admits nothing itself; later rules or the service decide.",
 )
 .min_cluster_version(ClusterVersion::V17);
 

@@ -51,7 +51,7 @@ pub struct FirewallRule {
     pub action: RuleAction,
     /// Whether each flow that matches the rule is logged.
     pub log: bool,
-    /// New sessions per second that an `allow` rule admits.
+    /// The limit on new sessions per second. A rule with a limit admits nothing itself.
     pub max_new_sessions_per_second: Option<u32>,
     /// Whether `max_new_sessions_per_second` applies to the whole rule or to each source.
     pub rate_limit_scope: RateLimitScope,
@@ -62,7 +62,7 @@ pub struct FirewallRule {
 /// The action that a firewall rule takes on a matching flow.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RuleAction {
-    /// Allows the flow, regardless of the service's access policy.
+    /// Allows the flow, unless a denial holds that the rule does not name.
     Allow,
     /// Drops the flow's packets silently.
     Drop,

@@ -22,7 +22,7 @@ use crate::schema::kind::term::{ParseCondition, parse_set_name};
 use crate::schema::nat::NAT_RULE;
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
 use crate::valid::{
-    AddressMatch, AssertionExpectation, IpProtocol, Negatable, PortMatch, RuleAction,
+    AddressMatch, AssertionExpectation, IcmpType, IpProtocol, Negatable, PortMatch, RuleAction,
 };
 
 /// The names of the tenants, interfaces and sets that firewall conditions may refer to.
@@ -256,7 +256,30 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
         }
         if rule.has(&RATE_LIMIT_SCOPE) && !rule.has(&RATE_LIMIT) {
             let reason = "it has no effect without rate-limit";
-            findings.add_warning(rule.leaf_problem(&RATE_LIMIT_SCOPE, reason, "add rate-limit"));
+            let next_step = "add rate-limit, or delete rate-limit-per";
+            findings.error(rule.leaf_problem(&RATE_LIMIT_SCOPE, reason, next_step));
         }
+        if refuses && rule.is_true(&RULE_ENABLED) {
+            check_denial_can_apply(rule, findings);
+        }
+    }
+}
+
+/// Reports a `drop` or `reject` rule that names only traffic to which rules do not apply.
+fn check_denial_can_apply(rule: &Block, findings: &mut Findings) {
+    let has_only = |leaf: &'static Leaf, is_exempt: &dyn Fn(&str) -> bool| {
+        rule.has(leaf) && rule.value_texts(leaf).all(is_exempt)
+    };
+    if has_only(&SOURCE, &|it| it == "router") {
+        let reason = "it has no effect: rules do not apply to the router's own traffic";
+        findings.error(rule.leaf_problem(&SOURCE, reason, "delete the rule"));
+    }
+    let is_no_request =
+        |text: &str| IcmpType::parse(text).is_ok_and(|it| it.v4 != Some(8) && it.v6 != Some(128));
+    if has_only(&ICMP_TYPE, &is_no_request) {
+        let reason =
+            "it has no effect: rules see only echo requests, and other types follow their session";
+        let next_step = "name icmp-type echo-request, or delete the rule";
+        findings.error(rule.leaf_problem(&ICMP_TYPE, reason, next_step));
     }
 }

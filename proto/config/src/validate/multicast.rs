@@ -110,7 +110,11 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 let reason =
                     "it matches no receiver, because MLD reports come from link-local addresses";
                 let next_step = "name the tenant of the receivers' interface";
-                findings.add_warning(rule.block_problem(reason, next_step));
+                if rule.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Deny) {
+                    findings.error(rule.block_problem(reason, next_step));
+                } else {
+                    findings.add_warning(rule.block_problem(reason, next_step));
+                }
             }
         }
     }

@@ -13,7 +13,7 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
-use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
+use crate::schema::authority::{ACCESS_POLICY, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::nat::{DNAT_ADDRESS, DNAT_PORT, PORT_FORWARD_INTERFACE};
 use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
 use crate::valid::TransportProtocol;
@@ -127,7 +127,7 @@ fn reject_bidirectional_nat_overlap(
                 ),
                 "name the local address in the service",
             );
-            if is_forward {
+            if is_forward || service.block(&ACCESS_POLICY).is_some() {
                 findings.error(problem);
             } else {
                 findings.add_warning(problem);

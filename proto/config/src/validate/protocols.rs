@@ -84,7 +84,8 @@ impl ProtocolChecker<'_> {
         ] {
             if neighbor.has(leaf) && !neighbor.has(&bgp::MAXIMUM_PREFIXES) {
                 let reason = "it has no effect without a limit";
-                findings.add_warning(neighbor.leaf_problem(leaf, reason, "add maximum-prefixes"));
+                let next_step = "add maximum-prefixes, or delete this setting";
+                findings.error(neighbor.leaf_problem(leaf, reason, next_step));
             }
         }
         let Some(address) = neighbor.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {

@@ -78,7 +78,13 @@ fn check_tenant_and_neighborhoods(
         if tenant.is_some() {
             let reason = "it has no effect: the network-interface names its tenant itself";
             let next_step = "remove the neighborhood or the tenant";
-            findings.add_warning(neighborhood.block_problem(reason, next_step));
+            let problem = neighborhood.block_problem(reason, next_step);
+            // The members would get the access of the interface's tenant, and not their own.
+            if wanted.contains(neighborhood.key()) {
+                findings.error(problem);
+            } else {
+                findings.add_warning(problem);
+            }
         } else if !wanted.contains(neighborhood.key()) {
             let reason = "it has no effect: no tenant has a member in this neighborhood";
             let next_step = "add a member to a tenant, or remove the neighborhood";

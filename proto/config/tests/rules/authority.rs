@@ -180,7 +180,7 @@ fn tenant_member_needs_an_existing_neighborhood_and_a_unique_prefix() {
         })
     };
     let ignored = "the network-interface names its tenant itself";
-    halves(staff()).assert_warnings(&[
+    halves(staff()).assert_errors(&[
         (
             " node a device-interface lan network-interface lan neighborhood office",
             ignored,
