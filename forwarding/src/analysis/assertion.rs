@@ -104,24 +104,34 @@ impl PolicyAnalyzer {
                 }
             };
             if let Some(flow) = example_flow(diagrams, violating) {
-                let rule = diagrams
-                    .evaluate(region.rules, flow)
-                    .firewall_rule_position();
-                let mut found = build_counterexample(reach, (sender, region), flow, rule);
-                let mut denials = reach.denial_lists.get(region.outcome.denials);
-                let denial = denials.find(|it| {
-                    let held = it.held_flows(diagrams, region.rules);
-                    diagrams.evaluate(held, flow) != Node::NO_FLOWS
-                });
-                if let Some(denial) = denial {
-                    found.firewall_rule_number = None;
-                    found.service = denial.entry.as_ref().map(|it| it.0.clone());
-                }
+                let found = explain_flow(diagrams, reach, (sender, region), flow);
                 return AssertionResult::Violated(Box::new(found));
             }
         }
         result
     }
+}
+
+/// Describes `flow` with the denial, or else the rule or service, that decides it.
+fn explain_flow(
+    diagrams: &mut DecisionDiagrams,
+    reach: &Reachability<'_>,
+    (sender, region): (&EquivalentSenders<'_>, &FlowsWithSameOutcome),
+    flow: [u128; FLOW_FIELD_COUNT],
+) -> Counterexample {
+    let rule = diagrams
+        .evaluate(region.rules, flow)
+        .firewall_rule_position();
+    let mut found = build_counterexample(reach, (sender, region), flow, rule);
+    let denial = reach.denial_lists.get(region.outcome.denials).find(|it| {
+        let held = it.held_flows(diagrams, region.rules);
+        diagrams.evaluate(held, flow) != Node::NO_FLOWS
+    });
+    if let Some(denial) = denial {
+        found.firewall_rule_number = None;
+        found.service = denial.entry.as_ref().map(|it| it.0.clone());
+    }
+    found
 }
 
 pub(super) fn build_counterexample(

@@ -54,8 +54,8 @@ impl DeniedFlows {
         if self.passing_rules.is_empty() {
             return self.flows;
         }
-        let passes = |position| self.passing_rules.binary_search(&position).is_ok();
-        let passed = diagrams.flows_of_rules(rules, &passes);
+        let is_named = |position| self.passing_rules.binary_search(&position).is_ok();
+        let passed = diagrams.flows_of_rules(rules, &is_named);
         diagrams.restrict_to_complement(self.flows, passed)
     }
 }

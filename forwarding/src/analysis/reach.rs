@@ -109,6 +109,8 @@ impl RoutingOutcome {
 /// Destination address ranges, grouped by routing outcome and then by set of protocols and ports.
 type DestinationRangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
 
+type AccessCacheKey<'a> = (*const ServiceAccessList, Option<&'a Name>);
+
 pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) input: &'a AnalysisInput,
     pub(super) diagrams: &'d mut DecisionDiagrams,
@@ -123,7 +125,7 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
-    access_cache: HashMap<(*const ServiceAccessList, Option<&'a Name>), (Node, Option<usize>)>,
+    access_cache: HashMap<AccessCacheKey<'a>, (Node, Option<usize>)>,
     /// A cache of first-match rule diagrams, keyed by delivery target and the positions of the applicable rules.
     rule_cache: HashMap<(DeliveryTarget, Vec<usize>), Node>,
     service_facts: ServiceFacts<'a>,

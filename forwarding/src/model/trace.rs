@@ -73,8 +73,8 @@ pub struct Trace {
     pub service: Option<Name>,
     /// The firewall rule or access-policy entry that allows or denies the packet.
     pub deciding_rule: Option<Name>,
-    /// Whether a firewall rule limits the rate of such flows.
-    pub has_rate_limit: bool,
+    /// The number of the firewall rule that limits the rate of such flows.
+    pub limiting_rule_number: Option<u32>,
     /// The first access-policy entries of the matched service that allow some source.
     pub service_allow_rules: Vec<Name>,
     /// The route that determined the next hop, if one was found.

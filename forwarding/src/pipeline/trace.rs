@@ -232,7 +232,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace.deciding_rule = rule.map(|it| it.text.clone());
         let decision = decision?;
         trace.service = Some(decision.verdict.service.clone());
-        trace.has_rate_limit = decision.verdict.limiting_rule.is_some();
+        trace.limiting_rule_number = decision.verdict.limiting_rule.map(|it| it.number);
         if let ServiceRouting::SvrPeers(preference) = decision.verdict.service_routing {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
@@ -410,7 +410,7 @@ impl BatchEnv {
             let decision = decider.authorize_flow_to_router(interface, key, default);
             let rule = decision.map_or_else(|it| it.rule, |it| it.deciding);
             trace.deciding_rule = rule.map(|it| it.label.text.clone());
-            trace.has_rate_limit = decision.is_ok_and(|it| it.limiting.is_some());
+            trace.limiting_rule_number = decision.ok().and_then(|it| Some(it.limiting?.number));
             decision.map(drop).map_err(DropReason::from)
         };
         let punted = synthesize_packet(interface, key)

@@ -76,9 +76,8 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     for seed in seeds {
         let mut random = Random::new(seed);
         let mut list = RuleList::generate(&mut random);
-        let committed = commit_rule_list(&pair, &mut list);
+        commit_rule_list(&pair, &mut list).with_context(|| format!("seed {seed}:\n{list}"))?;
         let context = || format!("seed {seed}, with these rules:\n{list}");
-        committed.with_context(context)?;
         linux.load_rules(&list).with_context(context)?;
         for _ in 0..PROBE_BURSTS_PER_RULE_LIST {
             let probes =

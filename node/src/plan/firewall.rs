@@ -157,13 +157,13 @@ impl<'a> FirewallCompiler<'a> {
         for value in listed.map(|it| &it.value) {
             // `router` without a port means the router's own services.
             has_public_address |= *value != AddressMatch::Router || !ports.include.is_empty();
-            let parts = self.resolve_addresses(value);
+            let sets = self.resolve_addresses(value);
             let is_own = |&(first, last): &Range| {
                 let mut own = self.router_addresses.ranges().iter();
                 own.any(|it| it.0 <= first && last <= it.1)
             };
-            if parts.iter().flat_map(|it| it.ranges()).all(is_own) {
-                router_addresses = router_addresses.union(&union_of_sets(parts));
+            if sets.iter().flat_map(|it| it.ranges()).all(is_own) {
+                router_addresses = router_addresses.union(&union_of_sets(sets));
             }
         }
         to::NamedDestinations {

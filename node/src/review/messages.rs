@@ -125,6 +125,7 @@ pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
     )
 }
 
+#[expect(clippy::too_many_lines, reason = "one text for each finding")]
 pub(super) fn finding_problem(finding: &PolicyFinding, router: &Name) -> Problem {
     let rule = |number| format!("firewall rule {number}");
     let service = |name| format!("service {name}");

@@ -284,7 +284,7 @@ fn trace_notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
             "No service delivers the flow. The rule allows it, and it follows the FIB.",
         ),
         (
-            trace.has_rate_limit && !is_candidate && trace.drop_reason.is_none(),
+            trace.limiting_rule_number.is_some() && !is_candidate && trace.drop_reason.is_none(),
             "A firewall rule has a rate-limit for the flow, which was not tested. 'show firewall' counts its drops.",
         ),
         (

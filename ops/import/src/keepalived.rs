@@ -12,8 +12,7 @@ use crate::report::{ImportError, ImportNotes, ImportResult, NoteKind};
 use crate::source::normalize_text;
 use crate::statement::Statement;
 
-/// A commented-out example service that is appended to the output. Its route names the uplink, because
-/// `use-learned-routes` would also lead to every inner network.
+/// A commented-out example service that is appended to the output.
 const COMMENTED_EXAMPLE_SERVICE: &str = "
 # Tandem forwards nothing without a service. Add one for each rule of the old firewall, for example:
 # config authority service internet address 0.0.0.0/0

@@ -223,10 +223,47 @@ impl Condition {
                 .all(|it| other.none_of.contains(it) || !other.may_include(it))
     }
 
+    /// Whether the listed values may overlap `term`, apart from those whose text `is_elsewhere`.
+    pub(super) fn may_include_except(
+        &self,
+        term: &Term,
+        is_elsewhere: impl Fn(&str) -> bool,
+    ) -> bool {
+        self.any_of.as_ref().is_none_or(|terms| {
+            let others = terms.iter().filter(|it| !is_elsewhere(&it.text));
+            !intersection(&spans_of(others), &term.spans).is_empty()
+        })
+    }
+
+    /// This condition for an `allow` rule in `families`. In Tandem, exclusions alone match only the families of their
+    /// literal values, so the result lists the families unless that is certain to be the same.
+    pub(super) fn in_families(mut self, families: &[Domain]) -> Self {
+        let is_neutral = |it: &Term| {
+            let is_default = |family: Domain| *it == Term::prefix(family.default_route());
+            &*it.text == "router"
+                || it.text.starts_with("subnet:")
+                || Domain::FAMILIES.into_iter().any(is_default)
+        };
+        let literals = || self.none_of.iter().filter(|it| !is_neutral(it));
+        let is_named = |family: &Domain| {
+            let mut spans = literals()
+                .filter(|it| it.is_exact)
+                .flat_map(|it| &*it.spans);
+            spans.any(|it| it.domain == *family)
+        };
+        if self.any_of.is_none() && literals().next().is_some() && !families.iter().all(is_named) {
+            self.any_of = Some(
+                families
+                    .iter()
+                    .map(|it| Term::prefix(it.default_route()))
+                    .collect(),
+            );
+        }
+        self
+    }
+
     fn may_include(&self, term: &Term) -> bool {
-        self.any_of
-            .as_ref()
-            .is_none_or(|it| !intersection(&spans_of(&**it), &term.spans).is_empty())
+        self.may_include_except(term, |_| false)
     }
 
     /// The condition that matches where both do. `None` if both list values that are known only at run time.

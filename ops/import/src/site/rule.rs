@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::Domain;
-use super::condition::Condition;
+use super::condition::{Condition, Term};
 use crate::report::ImportError;
 use crate::source::{Node, Origin};
 use crate::statement::truncate_to_word;
@@ -130,6 +130,8 @@ pub(crate) struct Rule {
     /// The parts of the source rule that Tandem cannot express. `matching` then selects at least the flows that the
     /// source rule does, and the user must decide whether to enable the rule.
     pub(crate) omissions: Vec<String>,
+    /// The servers' addresses and ports that a denial excludes, each with its leaf, although it does not match them.
+    pub(crate) exemptions: Vec<(&'static str, Term)>,
 }
 
 impl Rule {
@@ -148,6 +150,7 @@ impl Rule {
             is_logged: false,
             is_enabled: true,
             omissions: Vec::new(),
+            exemptions: Vec::new(),
         }
     }
 

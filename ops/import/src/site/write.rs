@@ -3,6 +3,7 @@
 mod forwards;
 mod interfaces;
 mod nat;
+mod precedence;
 mod routes;
 mod rules;
 
@@ -33,6 +34,7 @@ impl Site {
             policy.describe("only firewall rules allow this service");
             policy.set("permission", "deny");
         }
+        precedence::omit_shadowed_denials(&mut self);
         nat::write_nat(&mut self);
         std::mem::take(&mut self.sets).write(&mut authority, &mut self.notes);
         rules::write_rules(&mut self, authority.add_block("firewall", &[]));

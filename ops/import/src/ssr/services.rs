@@ -31,6 +31,7 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut ImportNot
             report.note_dropped(&service.take("tenant"), message);
         }
         convert_transports(service);
+        convert_access(service, report);
     }
     for session_type in authority.find_all_mut("session-type") {
         convert_transports(session_type);
@@ -48,6 +49,24 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut ImportNot
                 ),
                 Some(_) => {}
             }
+        }
+    }
+}
+
+/// Keeps a public service open to the senders that it does not list, and reports that denials hold more widely.
+fn convert_access(service: &mut Statement, report: &mut ImportNotes) {
+    let denies = |it: &&Statement| it.child_value("permission") == Some("deny");
+    let (denials, allowed): (Vec<_>, Vec<_>) = service
+        .find_all("access-policy")
+        .into_iter()
+        .partition(denies);
+    if let Some(denial) = denials.first() {
+        let message = "a denial also holds for narrower services, and against an allowed prefix without its tenant";
+        report.add_note(NoteKind::Changed, denial, message);
+    }
+    if service.child_value("scope") == Some("public") && !allowed.is_empty() {
+        for everybody in ["0.0.0.0/0", "::/0"] {
+            service.get_or_add_block("access-policy", &[everybody]);
         }
     }
 }

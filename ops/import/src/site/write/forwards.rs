@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::nat::shared_in_place_of;
+use super::precedence::{Translation, exempt_servers};
 use crate::report::ImportError;
 use crate::site::condition::{Condition, Term};
 use crate::site::interface::Interface;
@@ -46,7 +47,22 @@ pub(super) fn write_forwards(
             add_destination_nat(site, forward);
         }
     }
-    add_rules(site, &forwards)
+    add_rules(site, &forwards)?;
+    let forwarded = forwards.iter().map(|it| Translation {
+        public: rule_with_reflection(it).matching,
+        server: it.target.into(),
+        port: it.target_port,
+    });
+    let mapped = site.mappings.iter().map(|it| Translation {
+        public: Match {
+            destination: Condition::any_of([Term::prefix(it.public)]),
+            ..Match::default()
+        },
+        server: it.local,
+        port: None,
+    });
+    let translations: Vec<_> = forwarded.chain(mapped).collect();
+    exempt_servers(site, &translations)
 }
 
 /// Returns the enabled forwards that lead to a host, and converts those that lead to the router.

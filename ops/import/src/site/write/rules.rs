@@ -39,7 +39,13 @@ pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
         };
         let number = (firewall.body.len() + 1) * 10;
         let block = firewall.add_block("rule", &[&number.to_string()]);
-        write_rule(rule, choice, block);
+        write_rule(&with_explicit_families(rule), choice, block);
+        for (leaf, term) in &rule.exemptions {
+            let text = format!("!{}", term.text);
+            if block.first_args_at_path(leaf).all(|it| it != text) {
+                block.add_leaf(leaf, &text);
+            }
+        }
         block.set("action", action);
         if rule.is_logged {
             block.set("log", "true");
@@ -48,6 +54,22 @@ pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
     let last = firewall.add_block("rule", &[LAST_RULE_NUMBER]);
     last.describe("default deny");
     last.set("action", "drop");
+}
+
+/// Makes the negated addresses of an `allow` rule match the same families as in the source.
+fn with_explicit_families(rule: &Rule) -> Rule {
+    let mut rule = rule.clone();
+    let matching = &mut rule.matching;
+    if rule.action == Action::Allow {
+        let mut families = Vec::from(Domain::FAMILIES);
+        families.retain(|it| {
+            matching.family.is_none_or(|only| only == *it) && matching.addresses_can_match(*it)
+        });
+        for condition in [&mut matching.source, &mut matching.destination] {
+            *condition = std::mem::take(condition).in_families(&families);
+        }
+    }
+    rule
 }
 
 /// Writes everything but the action. `choice` explains the values of `enabled`, if the user must decide.
