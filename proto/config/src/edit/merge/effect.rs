@@ -34,7 +34,8 @@ static NOT_POLICY: [&Branch; 15] = [
     &shaping::SHAPING,
 ];
 /// The lists whose entries act only through a reference to their name.
-static DEFINITIONS: [&Branch; 3] = [
+static DEFINITIONS: [&Branch; 4] = [
+    &crate::schema::host::HOST,
     &firewall::ADDRESS_SET,
     &firewall::PORT_SET,
     &authority::SERVICE_POLICY,
@@ -84,8 +85,12 @@ impl<'a> Effect<'a> {
     }
 
     pub(super) fn of_leaf(leaf: &Leaf, path: &Path) -> Self {
-        let is_label =
-            leaf.name == "description" || core::ptr::eq(leaf, &raw const authority::AUTHORITY_NAME);
+        let is_label = leaf.name == "description"
+            || core::ptr::eq(leaf, &raw const authority::AUTHORITY_NAME)
+            || core::ptr::eq(
+                leaf,
+                &raw const crate::schema::peer_keys::INVITATION_EXPIRES,
+            );
         Self::unknown_if(is_policy(path) && !is_label)
     }
 
