@@ -44,10 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         segment: Option<SegmentKind>,
     ) -> Result<Option<SessionMatch>, DropReason> {
         let env = self.env;
-        check_martian(&packet.ip)?;
-        if env.topology.is_router_address(key.src.ip) {
-            return Err(DropReason::MartianSource);
-        }
+        self.check_first_packet_source(packet, key)?;
         let (decider, from) = (env.decider().sent_by(packet), ingress_of(interface));
         if decider.policy().names_hosts()
             && self.await_destination_host(
@@ -106,6 +103,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let slot = self.insert_session(setup, &verdict, segment)?;
         let direction = Direction::Forward;
         Ok(Some(SessionMatch { slot, direction }))
+    }
+
+    /// Refuses martian addresses, and a source that is one of the router's own.
+    fn check_first_packet_source(
+        &self,
+        packet: &Packet<'_>,
+        key: &FlowKey,
+    ) -> Result<(), DropReason> {
+        check_martian(&packet.ip)?;
+        if self.env.topology.is_router_address(key.src.ip) {
+            return Err(DropReason::MartianSource);
+        }
+        Ok(())
     }
 
     /// Hands the packet to another shard if that shard owns the flow once destination NAT has changed its destination
