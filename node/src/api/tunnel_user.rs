@@ -251,7 +251,7 @@ fn check_admits_unconfined_user(
     let is_exclusive = !peers.is_empty() && peers.iter().all(WireGuardPeer::is_confined);
     if is_exclusive && !has_rule_for(candidate, tunnel) {
         return Err(format!(
-            "tunnel {} has no firewall rule; name the networks that the user may reach",
+            "tunnel {} has no firewall rule; name the user's networks with --network",
             tunnel.name
         ));
     }
@@ -537,7 +537,7 @@ mod tests {
         assert_eq!(peer.allowed_uplinks, [types::Name::from("wan")]);
         assert!(valid.authority().firewall.rules.is_empty());
         let error = add_user(&mut config, &request("phone")).unwrap_err();
-        assert!(error.contains("name the networks"), "{error}");
+        assert!(error.contains("--network"), "{error}");
     }
 
     #[test]

@@ -136,7 +136,7 @@ fn vpn_user_entry(tunnel: &Tunnel, peer: &WireGuardPeer) -> FirewallEntry {
             join_with_omitted_count(&peer.allowed_ips)
         ),
         destination: format!("all but {}", allowed.join(" and ")),
-        description: Some("VPN user; may reach the rest unless a rule refuses it".to_owned()),
+        description: Some("VPN user, confined to these; a rule can refuse them too".to_owned()),
         ..row_matching_any_traffic(
             "vpn-user",
             &format!("{}/{}", tunnel.name, peer.name),

@@ -162,7 +162,7 @@ impl ParseCondition for AddressMatch {
             InvalidValue::new(
                 "it is not an address, a prefix, a range or the name of a set",
                 "type one such as 192.0.2.0/24, 192.0.2.10-192.0.2.20 or subnet:lan; \
-                 put a DNS name in the host-name of an address-set",
+                 put a DNS name in the host-name of an address-set, and a MAC address in a host",
             )
         })
     }
