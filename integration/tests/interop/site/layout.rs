@@ -69,6 +69,29 @@ impl SiteSpec {
         Ok(path.map_or_else(tandem_command, Command::new))
     }
 
+    pub(super) fn configuration(self, directory: &Path) -> Result<String> {
+        let addition = match self.layout {
+            SiteLayout::Setup => "",
+            SiteLayout::Extended if self.release.is_some() => {
+                include_str!("../../released/extended-5876670c.conf")
+            }
+            SiteLayout::Extended => include_str!("extended.conf"),
+            SiteLayout::Broadband => return broadband::configuration(directory),
+            SiteLayout::Office => {
+                return Ok(
+                    include_str!("../../../../proto/config/examples/office.conf").to_owned(),
+                );
+            }
+        };
+        let output = self
+            .command()?
+            .args(SETUP_ARGS.split(' '))
+            .args(["--wan-address", "dhcp", "--output", "-"])
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stdout)? + addition)
+    }
+
     pub(super) fn with_witness(self) -> Self {
         Self {
             has_witness: true,
@@ -139,25 +162,6 @@ impl Uplink {
 }
 
 impl SiteLayout {
-    pub(super) fn configuration(self, mut tandem: Command, directory: &Path) -> Result<String> {
-        let addition = match self {
-            Self::Setup => "",
-            Self::Extended => include_str!("extended.conf"),
-            Self::Broadband => return broadband::configuration(directory),
-            Self::Office => {
-                return Ok(
-                    include_str!("../../../../proto/config/examples/office.conf").to_owned(),
-                );
-            }
-        };
-        let output = tandem
-            .args(SETUP_ARGS.split(' '))
-            .args(["--wan-address", "dhcp", "--output", "-"])
-            .output()?;
-        ensure!(output.status.success(), "{output:?}");
-        Ok(String::from_utf8(output.stdout)? + addition)
-    }
-
     /// The LANs of this layout. The first may use the router's host service and reach the other LANs.
     pub(super) fn lans(self) -> Vec<Lan> {
         let lan = |name, vlan, subnet| Lan { name, vlan, subnet };

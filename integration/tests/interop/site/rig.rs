@@ -38,10 +38,7 @@ impl SiteCluster {
         };
         rig.apply_faults()?;
         let file = directory.join("site.conf");
-        fs::write(
-            &file,
-            site.layout.configuration(site.command()?, directory)?,
-        )?;
+        fs::write(&file, site.configuration(directory)?)?;
         let init = [
             "init",
             "--cluster",
