@@ -100,10 +100,8 @@ fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::Servic
 /// service covers all destinations.
 pub(crate) fn default_access(service: &Service) -> to::DefaultAccess {
     let is_restricted = || {
-        let rules = service.access_policies.iter().map(compile_access_rule);
-        service.addresses.iter().all(|it| it.prefix_len() > 0)
-            && to::ServiceAccessList::new(rules.collect(), to::DefaultAccess::Public)
-                .lists_allowed_senders()
+        let mut rules = service.access_policies.iter().map(compile_access_rule);
+        service.addresses.iter().all(|it| it.prefix_len() > 0) && rules.any(|it| it.allow)
     };
     if service.default_access == DefaultAccess::Public && !is_restricted() {
         to::DefaultAccess::Public

@@ -81,13 +81,6 @@ impl ServiceAccessList {
         self.denials().any(|it| self.denies_at(it, tenant, source))
     }
 
-    /// Whether some rule allows senders without being an exception to a denial.
-    pub fn lists_allowed_senders(&self) -> bool {
-        let denials = || self.denials().filter_map(|it| self.rules.get(it));
-        let mut allowing = self.rules.iter().filter(|it| it.allow);
-        allowing.any(|rule| !denials().any(|it| rule.is_exception_to(it)))
-    }
-
     /// The access rules of `service` with their display names, in order of precedence and with the default last.
     pub(super) fn rule_labels_with_default(&self, service: &Name) -> Vec<RuleLabel> {
         let rules = self.rules.iter();

@@ -76,9 +76,7 @@ impl Service {
 
     /// Whether the access policy lets the sender in. Naming an allowed sender restricts a public service.
     fn admits(&self, flow: Flow) -> bool {
-        let entries = |allowed| self.access.iter().filter(move |it| *it.1 == allowed);
-        let is_restricted =
-            entries(true).any(|it| !entries(false).any(|denied| it.0.is_exception_to(*denied.0)));
+        let is_restricted = self.access.values().any(|allows| *allows);
         senders(&self.access, flow, true).next().is_some() || self.is_public && !is_restricted
     }
 }
