@@ -67,7 +67,12 @@ impl DenyingServices {
             let positions: Vec<_> = all
                 .filter(|it| !service.access.is_allow_rule(*it))
                 .collect();
-            if positions.is_empty() || is_for_rules_only(&service, !input.transports.is_empty()) {
+            let is_default_or_forward =
+                service.is_port_forward() || input.prefixes.iter().any(|it| it.prefix_len() == 0);
+            if positions.is_empty()
+                || is_default_or_forward
+                    && is_for_rules_only(&service, !input.transports.is_empty())
+            {
                 continue;
             }
             if service.access.denials().next().is_some() {
@@ -189,6 +194,7 @@ impl<'a> Denial<'a> {
     pub fn yields_to(&self, rule: &FirewallRule, key: &FlowKey) -> bool {
         let is_default_of_disabled_service = self.entry().is_none() && self.prefix.is_some();
         is_default_of_disabled_service
+            || is_for_rules_only(self.service, self.transport.is_some())
             || self.is_sender_named(rule, key.src.ip) && self.is_service_named(rule, key)
     }
 

@@ -222,6 +222,12 @@ impl Site {
         let is_denied = self
             .services_covering(flow)
             .filter(|it| !(it.is_internet() && stays_in_site))
+            // The Internet service's only entry may restate its default.
+            .filter(|it| {
+                !(it.is_internet()
+                    && it.access.len() == 1
+                    && !it.access.keys().any(|it| names_a_sender(*it)))
+            })
             .flat_map(|it| denials(&it.access, flow))
             .any(|it| rule.is_none() || names_a_sender(it));
         if is_denied && !is_specific {
