@@ -58,7 +58,14 @@ pub(crate) fn compile(
     node: &Node,
 ) -> (Plan, Vec<UnresolvedRoute>) {
     let authority = valid.authority();
-    let computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
+    let mut computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
+    // The subnet of a disabled port must not follow a shorter route, such as one through a tunnel.
+    for (_, subnet) in &router.disabled_inner_subnets {
+        let path = fib::Path::new(fib::Origin::Static, u8::MAX, fib::Target::Blackhole);
+        if !is_link_local(subnet.addr()) {
+            computed.fib.insert_if_better(subnet.trunc(), path);
+        }
+    }
     let mut interfaces = interfaces_with_link_local(router, node, grouping);
     let site_networks = super::site_networks::Site::new(valid, router).compile(&mut interfaces);
     let mut plan = Plan {

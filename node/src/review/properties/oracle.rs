@@ -70,6 +70,12 @@ impl Service {
         self.prefix.contains(&flow.destination) && self.port.is_none_or(|it| it == flow.port)
     }
 
+    /// Like [`Self::covers`], but a route to a tunnel or a peer makes the addresses private on all ports.
+    fn claims(&self, flow: Flow) -> bool {
+        let is_remote = matches!(self.route, Route::Tunnel | Route::Peer { .. });
+        self.covers(flow) || is_remote && self.prefix.contains(&flow.destination)
+    }
+
     fn is_internet(&self) -> bool {
         is_default(self.prefix) && self.port.is_none()
     }
@@ -282,6 +288,21 @@ impl Edit {
         !may_be_relayed && !is_renumbered
     }
 
+    /// Whether a rule of `old` has already named a flow from an uplink, which depends on a route back to its source.
+    fn has_only_changed_return_route(&self, old: &Site, flow: Flow, delivery: Delivery) -> bool {
+        let allows =
+            |it: &Rule| it.is_enabled && it.action == Action::Allow && it.matches(flow, delivery);
+        flow.ingress.is_uplink()
+            && old.rules.values().any(allows)
+            && matches!(
+                self,
+                Self::Link(_, true)
+                    | Self::FullTunnel
+                    | Self::Service(..)
+                    | Self::EnableService(..)
+            )
+    }
+
     /// Checks that the edit of the site `old` names a flow that it has admitted.
     pub(super) fn unnamed_gain(&self, old: &Site, flow: Flow, delivery: Delivery) -> Violation {
         let uses = |link: Link| {
@@ -296,16 +317,6 @@ impl Edit {
         let rule = |number| old.rules.get(number).unwrap();
         let allows = |it: &Rule| it.action == Action::Allow && it.matches(flow, delivery);
         let was_decisive = |it: &Rule| it.action != Action::Limit && it.matches_sender(flow);
-        // A rule has named such a flow before, and the edit has only supplied the route back to its source.
-        let has_lacked_route = flow.ingress.is_uplink()
-            && old.rules.values().any(|it| it.is_enabled && allows(it))
-            && matches!(
-                self,
-                Self::Link(_, true)
-                    | Self::FullTunnel
-                    | Self::Service(_, Some(_))
-                    | Self::EnableService(_, true)
-            );
         let (is_named, text) = match self {
             Self::Link(link, is_enabled) => (
                 *is_enabled && uses(*link),
@@ -318,20 +329,28 @@ impl Edit {
             Self::Peer => (false, "a peer admits flows"),
             Self::Service(_, Some(new)) => (new.covers(flow), "a new service admits other flows"),
             Self::Service(number, None) | Self::EnableService(number, _) => (
-                service(number).covers(flow),
+                service(number).claims(flow),
                 "a change of a service admits other flows",
             ),
+            // The last allowed sender is the whole restriction of a public service.
+            Self::Access(Some(number), sender, None | Some(false))
+                if service(number).is_public
+                    && service(number).access.get(sender) == Some(&true) =>
+            {
+                (
+                    service(number).covers(flow),
+                    "an access entry admits other flows",
+                )
+            }
             Self::Access(_, _, Some(false)) => (false, "a deny entry admits flows"),
             Self::Access(None, sender, _) => (
                 sender.sends(flow) && delivery == Delivery::Router,
                 "a host service's entry admits other flows",
             ),
-            Self::Access(Some(number), sender, allows) => {
+            Self::Access(Some(number), sender, _) => {
                 let service = service(number);
-                // The last allowed sender is the whole restriction of a public service.
-                let was_restriction = allows.is_none() && service.is_public;
                 (
-                    service.covers(flow) && (sender.sends(flow) || was_restriction),
+                    service.covers(flow) && sender.sends(flow),
                     "an access entry admits other flows",
                 )
             }
@@ -344,6 +363,6 @@ impl Edit {
                 "a removed rule admits other flows",
             ),
         };
-        (!is_named && !has_lacked_route).then_some(text)
+        (!is_named && !self.has_only_changed_return_route(old, flow, delivery)).then_some(text)
     }
 }
