@@ -281,3 +281,40 @@ fn restriction_behind_a_wider_allow_rule_is_an_error() {
         []
     );
 }
+
+#[test]
+fn wider_denial_does_not_open_a_restricted_forward_to_others() {
+    let lines = "service web access-policy 198.51.100.7/32 permission allow
+        service web access-policy 198.51.100.0/24 permission deny";
+    assert_reaches(lines, &format!("{TO_WEB}, source 198.51.100.7"), "always");
+    assert_reaches(lines, &format!("{TO_WEB}, source 198.18.200.7"), "never");
+}
+
+#[test]
+fn denial_of_all_senders_yields_to_a_rule_but_not_to_a_narrower_service() {
+    let lines = format!(
+        "{PARTNER}; service closed address 198.51.0.0/16; service closed access-policy 0.0.0.0/0 permission deny
+        router pair service-route closed service-name closed; router pair service-route closed next-hop a fibre"
+    );
+    assert_reaches(&lines, TO_PARTNER, "never");
+    let allowed = format!("{lines};{}", rule(10, "tenant staff, action allow"));
+    assert_reaches(&allowed, TO_PARTNER, "always");
+}
+
+#[test]
+fn subnet_of_a_disabled_port_follows_no_shorter_route() {
+    let port = "router pair node a device-interface lab";
+    let with = |more: &str| {
+        format!(
+            "router pair routing default-instance static-route 198.18.0.0/16 1 next-hop 198.19.20.9;{};{more}",
+            rule(10, "tenant staff, action allow")
+        )
+    };
+    let disabled = format!(
+        "{port} interface-name lab0; {port} enabled false; {port} network-interface lab global-id 99
+        {port} network-interface lab address 198.18.77.1 prefix-length 24"
+    );
+    let flows = "tenant staff, destination 198.18.77.10";
+    assert_reaches(&with(""), flows, "always");
+    assert_reaches(&with(&disabled), flows, "never");
+}
