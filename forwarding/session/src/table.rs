@@ -55,9 +55,7 @@ pub use relayed::relay_hop;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
 pub use translation::Translation;
-pub use uplink_evidence::{
-    Destination, ObservedUplinks, UplinkEvidence, UplinkSample, destination_of,
-};
+pub use uplink_evidence::{Destination, ObservedUplinks, UplinkSample, destination_of};
 
 use accounting::Accounting;
 use changes::ChangeQueue;

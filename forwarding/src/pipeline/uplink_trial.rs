@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use session::table::{UplinkEvidence, UplinkSample, destination_of};
-use types::{Direction, FlowKey};
+use session::table::{UplinkSample, destination_of};
+use types::{Direction, FlowKey, UplinkEvidence};
 
 use super::Pipeline;
 use crate::model::plan::Interface;

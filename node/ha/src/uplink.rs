@@ -15,7 +15,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use types::{Hop, Instant, Protocol};
+use types::{Hop, Instant, Protocol, UplinkEvidence as Evidence};
 
 /// The silence after which trials begin. It exceeds the interval at which established sessions are sampled.
 const SUSPECT_AFTER: Duration = Duration::from_millis(1_250);
@@ -47,23 +47,6 @@ const MAX_SILENT_DESTINATIONS: usize = 256;
 
 /// An address, a protocol and a port.
 pub type Destination = (IpAddr, Protocol, u16);
-
-/// What a session shows about its uplink.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Evidence {
-    /// The destination has answered.
-    Answer,
-    /// Some other packet has arrived from beyond the gateway.
-    Arrival,
-    /// The destination has an established session, which is idle.
-    Idle,
-    /// A host has sent a packet of a session that has no answer yet.
-    Request,
-    /// A host has sent packets of an established session, and received none.
-    Stall,
-    /// A trial of this uplink has begun.
-    Trial,
-}
 
 /// One sample of a session.
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use config::valid::Node;
 use forwarding::{NextHopLiveness, UplinkTrial};
-use ha::uplink::{Condition, Evidence, Sample, State, Trial, UplinkJudge};
-use session::table::{ObservedUplinks, UplinkEvidence, UplinkSample, destination_of};
+use ha::uplink::{Condition, Sample, State, Trial, UplinkJudge};
+use session::table::{ObservedUplinks, UplinkSample, destination_of};
 use types::digest::splitmix64;
 use types::{Giid, Hop, Instant};
 
@@ -147,14 +147,7 @@ fn judged_sample(sample: &UplinkSample) -> Sample {
         hop: sample.hop,
         host: sample.key.src.ip,
         destination: destination_of(&sample.key),
-        evidence: match sample.evidence {
-            UplinkEvidence::Answer => Evidence::Answer,
-            UplinkEvidence::Arrival => Evidence::Arrival,
-            UplinkEvidence::Idle => Evidence::Idle,
-            UplinkEvidence::Request => Evidence::Request,
-            UplinkEvidence::Stall => Evidence::Stall,
-            UplinkEvidence::Trial => Evidence::Trial,
-        },
+        evidence: sample.evidence,
         at: sample.at,
     }
 }

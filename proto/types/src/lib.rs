@@ -34,6 +34,7 @@ pub mod shaping;
 pub mod stat;
 pub mod time;
 mod token_bucket;
+mod uplink_evidence;
 
 pub use cluster_version::ClusterVersion;
 pub use digest::{DIGEST_SHARD_COUNT, SessionTableDigest, ShardDigest, ShardSet};
@@ -62,3 +63,4 @@ pub use session::{
 pub use session_limits::SessionLimits;
 pub use time::Instant;
 pub use token_bucket::{Rate, TokenBucket};
+pub use uplink_evidence::UplinkEvidence;

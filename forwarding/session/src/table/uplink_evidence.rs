@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::{Direction, FlowKey, Giid, Hop, Instant, Protocol, TcpState};
+use types::{Direction, FlowKey, Giid, Hop, Instant, Protocol, TcpState, UplinkEvidence};
 
 use super::{Session, SessionMatch, SessionTable, Traffic};
 
@@ -26,23 +26,6 @@ pub fn destination_of(key: &FlowKey) -> Destination {
     let has_port = matches!(key.protocol, Protocol::TCP | Protocol::UDP);
     let port = if has_port { key.dst.port } else { 0 };
     (key.dst.ip, key.protocol, port)
-}
-
-/// What a session shows about its uplink.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum UplinkEvidence {
-    /// The destination has answered.
-    Answer,
-    /// Another packet has arrived: one of an inbound session, or the destination's ICMP error.
-    Arrival,
-    /// The session was answered earlier, and is idle.
-    Idle,
-    /// A host has sent a packet of a session that has no answer yet.
-    Request,
-    /// A host has sent packets of an established session, and received none.
-    Stall,
-    /// The session was sent on another uplink than usual, to test this one.
-    Trial,
 }
 
 /// One sample of a session.

@@ -1,4 +1,4 @@
-use UplinkEvidence::{Answer, Arrival, Idle, Request, Stall};
+use types::UplinkEvidence::{self, Answer, Arrival, Idle, Request, Stall};
 
 use super::*;
 
