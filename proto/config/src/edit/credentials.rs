@@ -110,8 +110,8 @@ pub struct Rollback {
 /// Returns to `target` without reviving a credential that the `later` revisions, newest first, have deleted, disabled or
 /// replaced.
 ///
-/// A tunnel or link that was deleted as a whole returns with its last credentials. `restores_links` returns the keys of
-/// links to other routers as well: an unconfirmed change of those may be what has cut the operator off.
+/// A tunnel or link that was deleted as a whole returns with its last keys, but without its VPN users. `restores_links`
+/// returns the replaced keys of links to other routers as well: an unconfirmed change of those may be what has cut the operator off.
 pub fn roll_back(
     target: &Candidate,
     mut later: impl Iterator<Item = Candidate>,
@@ -129,7 +129,7 @@ pub fn roll_back(
         let valid = holders(&newer).into_iter().map(|it| it.1);
         let valid: BTreeSet<_> = valid.flat_map(credential_values).collect();
         pending.retain(|(path, block)| {
-            let is_decided = newer.has_block_at(&scope(path));
+            let is_decided = !is_link(block) || newer.has_block_at(&scope(path));
             if is_decided {
                 rollback.keep_revocations(path, block, &newer, &valid);
             }
@@ -150,7 +150,7 @@ fn credential_values(block: &Block) -> impl Iterator<Item = &str> {
     credentials_of(block).flat_map(|leaf| block.value_texts(leaf))
 }
 
-/// The block that a revision must have in order to revoke the credentials at `path`.
+/// The block that a revision must have in order to revoke the keys of the link at `path`.
 fn scope(path: &Path) -> Path {
     let (branch, depth) = (path.branch(), path.steps().len());
     if branch.is_one_of(&[
@@ -159,8 +159,6 @@ fn scope(path: &Path) -> Path {
         &ospf::MESSAGE_DIGEST_KEY,
     ]) {
         path.prefix(depth.saturating_sub(1))
-    } else if branch.is_one_of(&ACCOUNTS) || branch.is_one_of(&[&snmp::SNMP, &access::ROLE]) {
-        Path::default()
     } else {
         path.clone()
     }
