@@ -80,7 +80,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 .restrict_to_complement(flows, self.encrypted_replies);
         }
         let private = &decider.site_networks().private;
-        if decider.replies_by_uplink(sender.interface.plan.giid, key.src.ip)
+        if decider.is_internet_uplink(sender.interface.plan.giid)
             && sender.sources.intersects(private)
         {
             let exposed = self.diagrams.flows_from(private);

@@ -178,7 +178,12 @@ impl<'a> ForwardingDecider<'a> {
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
         let verdict = self.authorize(interface.plan.giid, key, delivery, current)?;
-        if self.exposes_replies_to(interface.plan.giid, key.src.ip) {
+        let path = self.session_path(interface, key, delivery);
+        // The replies to a private source would leave by the uplink in the clear.
+        if self.is_internet_uplink(interface.plan.giid)
+            && self.is_private(key.src.ip)
+            && !matches!(path, Err(DropReason::MartianSource))
+        {
             return Err(DropReason::EncryptionRequired.into());
         }
         Ok(SessionDecision {
@@ -186,7 +191,7 @@ impl<'a> ForwardingDecider<'a> {
             service_route: delivery.egress.and_then(|it| it.service_route_name),
             group: delivery.egress.map(|it| self.group_of(it.hop)),
             is_for_router: false,
-            path: self.session_path(interface, key, delivery),
+            path,
         })
     }
 

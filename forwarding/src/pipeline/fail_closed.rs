@@ -43,7 +43,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Whether `interface` leads to the Internet or to peers, unlike a LAN, a private line or a tunnel.
-    pub(super) fn is_internet_uplink(self, interface: Giid) -> bool {
+    pub(crate) fn is_internet_uplink(self, interface: Giid) -> bool {
         self.site_networks().uplinks.contains(&interface)
     }
 
@@ -170,21 +170,6 @@ impl<'a> ForwardingDecider<'a> {
         let all = all.into_iter().chain(self.best_fib_egress(key));
         all.filter(|it| self.is_tunnel(it.hop.interface))
             .min_by_key(|it| !it.has_no_known_failure)
-    }
-
-    /// Whether the replies to a flow from `source` that arrives on `ingress` leave by an uplink.
-    pub(crate) fn replies_by_uplink(self, ingress: Giid, source: IpAddr) -> bool {
-        self.is_internet_uplink(ingress)
-            && self
-                .lookup_route(source)
-                .is_none_or(|route| has_hop_on(route, |it| self.is_internet_uplink(it)))
-    }
-
-    /// Whether a session from `source` on `ingress` would carry replies to a private address in the clear.
-    pub(super) fn exposes_replies_to(self, ingress: Giid, source: IpAddr) -> bool {
-        self.is_internet_uplink(ingress)
-            && self.is_private(source)
-            && self.replies_by_uplink(ingress, source)
     }
 
     pub(crate) fn has_encrypted_services(self) -> bool {
