@@ -2,6 +2,7 @@
 //!
 //! [`properties`] states what must hold. CONTRIBUTING.md explains how to add a service or a fault.
 
+mod administration;
 mod block_list;
 mod broadband;
 mod clients;
@@ -33,6 +34,7 @@ use anyhow::{Context as _, Result};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
+use administration::logout_revocation_and_timed_commit_hold_through_a_takeover;
 use broadband::cases::{
     broadband_site_fails_over_from_a_dead_pppoe_port,
     broadband_site_follows_each_change_at_its_providers,
@@ -156,6 +158,7 @@ pub(crate) const CASES: &[Case] = &[
         .mark_as_slow()
         .run_alone(),
     case!(broadband_site_survives_a_failover_and_a_new_prefix),
+    case!(logout_revocation_and_timed_commit_hold_through_a_takeover).mark_as_slow(),
     case!(firewall_rules_hold_without_a_quorum).mark_as_slow(),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
