@@ -103,7 +103,7 @@ drop_reasons! {
     FirewallDropped "firewall-dropped" "A firewall rule with action drop matches the flow.",
     FirewallRejected "firewall-rejected" "A firewall rule with action reject matches the flow; the sender gets a TCP reset or an ICMP error.",
     FirewallRateLimited "firewall-rate-limited" "A firewall rule allows the flow, but its rate-limit for new sessions is used up.",
-    InnerDestination "inner-destination" "The destination is in an inner network, and its service would send it to an uplink.",
+    InnerDestination "inner-destination" "The destination is in an inner network, and its service is for the Internet or leads to an uplink.",
     DnsMalformed "dns-malformed" "A UDP message for the DNS forwarder cannot be parsed, or is a response in place of a query or the reverse.",
     DnsHostLimit "dns-host-limit" "The sender has used up its share of the DNS forwarder's pending queries or TCP connections.",
     MdnsMalformed "mdns-malformed" "An mDNS message is truncated or empty, or has an invalid name, opcode or checksum.",

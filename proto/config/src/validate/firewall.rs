@@ -103,7 +103,7 @@ impl ReferenceableNames<'_> {
     fn check_addresses(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
         for (word, value) in condition_values(block, leaf) {
             let (what, name, names) = match &value {
-                AddressMatch::Set(name) => ("address-set", name, &self.address_sets),
+                AddressMatch::Set(name) => ("address-set or host", name, &self.address_sets),
                 AddressMatch::Subnets(it) => ("network-interface", &it.interface, &self.interfaces),
                 AddressMatch::Prefix(_) | AddressMatch::Range(..) | AddressMatch::Router => {
                     continue;
