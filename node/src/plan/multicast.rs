@@ -3,11 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use config::valid::{self, AccessPolicy, Authority, IgmpMldInterface, Pim, Router};
+use config::valid::{self, Authority, IgmpMldInterface, Pim, Router};
 use forwarding::model::plan::{Interface, Topology};
 use ipnet::IpNet;
 use multicast::{Family, GroupRangePolicy, Link, LinkPlan, PimPlan, Plan};
-use session::policy::{DefaultAccess, ServiceAccessList};
 use types::Giid;
 use wire::membership::MessageBuilder;
 
@@ -57,19 +56,11 @@ pub(crate) fn pim_settings(router: &Router) -> Option<&Pim> {
 }
 
 fn multicast_service(from: &valid::Service) -> GroupRangePolicy {
-    let scope = match from.default_access {
-        valid::DefaultAccess::Private => DefaultAccess::Private,
-        valid::DefaultAccess::Public => DefaultAccess::Public,
-    };
-    let access = |rules: &[AccessPolicy]| {
-        let rules = rules.iter().map(policy::compile_access_rule);
-        ServiceAccessList::new(rules.collect(), scope)
-    };
     GroupRangePolicy {
         name: from.name.clone(),
         allowed_protocols_and_ports: policy::compile_transports(&from.transports),
-        sender_access: access(&from.multicast_senders),
-        receiver_access: access(&from.access_policies),
+        sender_access: policy::access_list(from, &from.multicast_senders),
+        receiver_access: policy::access_list(from, &from.access_policies),
     }
 }
 

@@ -77,7 +77,7 @@ fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::TenantPrefi
 fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
-        default_access: default_access(from),
+        default_access: default_access(from, &from.access_policies),
         prefixes: resolver.destination_prefixes(from),
         transports: compile_transports(&from.transports),
         access: from
@@ -96,18 +96,24 @@ fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::Servic
     }
 }
 
-/// The access of senders that match no entry. A list of allowed senders restricts a public service to them, unless the
-/// service covers all destinations.
-pub(crate) fn default_access(service: &Service) -> to::DefaultAccess {
-    let is_restricted = || {
-        let mut rules = service.access_policies.iter().map(compile_access_rule);
-        service.addresses.iter().all(|it| it.prefix_len() > 0) && rules.any(|it| it.allow)
-    };
-    if service.default_access == DefaultAccess::Public && !is_restricted() {
-        to::DefaultAccess::Public
-    } else {
-        to::DefaultAccess::Private
+/// The access of senders that match none of `entries`. Allowed senders make a service private, unless it covers all
+/// destinations.
+pub(crate) fn default_access(service: &Service, entries: &[AccessPolicy]) -> to::DefaultAccess {
+    let is_restricted = service.addresses.iter().all(|it| it.prefix_len() > 0)
+        && entries.iter().any(|it| it.permission == Permission::Allow);
+    match service.default_access {
+        DefaultAccess::Public if !is_restricted => to::DefaultAccess::Public,
+        DefaultAccess::Rules if !is_restricted => to::DefaultAccess::Rules,
+        DefaultAccess::Private | DefaultAccess::Public | DefaultAccess::Rules => {
+            to::DefaultAccess::Private
+        }
     }
+}
+
+/// Compiles the `entries` of one of the access policies of `service`.
+pub(crate) fn access_list(service: &Service, entries: &[AccessPolicy]) -> to::ServiceAccessList {
+    let rules = entries.iter().map(compile_access_rule);
+    to::ServiceAccessList::new(rules.collect(), default_access(service, entries))
 }
 
 pub(crate) fn compile_access_rule(from: &AccessPolicy) -> to::AccessRule {

@@ -345,7 +345,7 @@ fn dns_has_its_own_timeout_unless_a_session_type_covers_it() {
         ("session-type t transport udp protocol udp", 180_000),
     ] {
         let policy = policy_of(&site_config_with(&format!(
-            "service internet scope public\n{line}"
+            "service internet access-policy 203.0.113.0/24\n{line}"
         )));
         let verdict = evaluate_wan_udp(&policy, "203.0.113.9:1", "198.51.100.1:53").unwrap();
         assert_eq!(verdict.timeouts.established_ms, expected);

@@ -36,13 +36,15 @@ pub(crate) fn overruled_access(valid: &Valid) -> Vec<Problem> {
 
 fn narrowed_settings(valid: &Valid) -> Vec<Problem> {
     let (authority, mut all) = (valid.authority(), Vec::new());
-    let public = authority.services.iter();
-    for service in public.filter(|it| it.default_access == DefaultAccess::Public) {
-        if default_access(service) == session::policy::DefaultAccess::Private {
+    let open = authority.services.iter();
+    for service in open.filter(|it| it.default_access != DefaultAccess::Private) {
+        let is_narrowed =
+            |it| default_access(service, it) == session::policy::DefaultAccess::Private;
+        if is_narrowed(&service.access_policies) || is_narrowed(&service.multicast_senders) {
             all.push(warning(
                 &format!("service {}", service.name),
-                "it admits only the sources that its access-policy allows, although its scope is public",
-                "write 'scope private', or delete the allowed sources to admit everybody",
+                "it admits only the sources that its access-policy allows, although its scope is not private",
+                "write 'scope private', or delete the allowed sources to admit others too",
             ));
         }
     }

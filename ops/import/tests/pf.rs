@@ -65,7 +65,7 @@ fn single_opnsense_machine_becomes_a_pair() {
             "vlan 7 pppoe user-name line password swordfish",
             "prefix-length-hint 56",
             "delegated-subnet wan subnet-id 3",
-            "interface-address wan transport udp port-range 5000 end-port 5009",
+            "interface-address wan scope rules transport udp port-range 5000 end-port 5009",
             "address-pool 198.18.1.100 end-address 198.18.1.199",
             "static-assignment 198.18.1.9",
             "address-pool 198.18.2.100",

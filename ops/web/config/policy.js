@@ -29,6 +29,7 @@ export function access(service) {
   const allowed = entries.filter((it) => it.text("permission") !== "deny").length;
   const isOpen = service.text("scope") === "public" && (allowed === 0 || /\/0\b/.test(String(service.data?.address ?? "")));
   const isUnclear = service.text("scope") === "public" && !isOpen && allowed < entries.length;
+  if (service.text("scope") === "rules" && allowed === 0) return [...rules, "by firewall rules"].join(", ");
   return [...rules, ...(isUnclear ? [] : [`${isOpen ? "allow" : "deny"} ${rules.length ? "others" : "all"}`])].join(", ");
 }
 

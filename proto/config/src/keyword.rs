@@ -129,7 +129,11 @@ impl Keyword for PathFailoverMode {
 }
 
 impl Keyword for DefaultAccess {
-    const WORDS: &[(&str, Self)] = &[("private", Self::Private), ("public", Self::Public)];
+    const WORDS: &[(&str, Self)] = &[
+        ("private", Self::Private),
+        ("public", Self::Public),
+        ("rules", Self::Rules),
+    ];
 }
 
 impl Keyword for Permission {

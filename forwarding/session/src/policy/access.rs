@@ -17,7 +17,7 @@ pub struct ServiceAccessList {
     rules: Vec<AccessRule>,
     /// The positions of the rules that deny.
     denials: Vec<usize>,
-    default_allows: bool,
+    scope: DefaultAccess,
 }
 
 impl ServiceAccessList {
@@ -32,8 +32,13 @@ impl ServiceAccessList {
         Self {
             denials: denials.map(|(position, _)| position).collect(),
             rules,
-            default_allows: scope == DefaultAccess::Public,
+            scope,
         }
+    }
+
+    /// Whether the default restricts nothing, so that any `allow` rule admits a sender without an entry.
+    pub(super) fn is_left_to_rules(&self) -> bool {
+        self.scope == DefaultAccess::Rules
     }
 
     /// The position of the access rule that decides for a sender, or the number of rules if the default applies. A
@@ -85,8 +90,8 @@ impl ServiceAccessList {
     pub(super) fn rule_labels_with_default(&self, service: &Name) -> Vec<RuleLabel> {
         let rules = self.rules.iter();
         let rules = rules.map(|it| RuleLabel::from_access_rule(service, it));
-        let default =
-            RuleLabel::from_sender_description(service, self.default_allows, "by default");
+        let allows = self.is_allow_rule(self.rules.len());
+        let default = RuleLabel::from_sender_description(service, allows, "by default");
         rules.chain([default]).collect()
     }
 
@@ -98,7 +103,7 @@ impl ServiceAccessList {
     /// Whether the rule at `position` allows access. The position after the last rule is the default.
     pub fn is_allow_rule(&self, position: usize) -> bool {
         let rule = self.rules.get(position);
-        rule.map_or(self.default_allows, |it| it.allow)
+        rule.map_or(self.scope == DefaultAccess::Public, |it| it.allow)
     }
 
     /// For each rule position, the source addresses of `tenant` for which that rule decides.

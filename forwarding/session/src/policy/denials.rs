@@ -8,7 +8,7 @@ use types::{FlowKey, Name};
 
 use super::firewall::FirewallRule;
 use super::flow_match::FieldCondition;
-use super::input::{AccessRule, ServiceInput, ServiceRouting, Transport};
+use super::input::{AccessRule, ServiceInput, Transport};
 use super::ranges::{
     Range, RangeSet, address_key, match_values_of_protocol, prefix_ranges, transport_key,
 };
@@ -46,18 +46,6 @@ pub struct Denial<'a> {
     pub prefix: Option<IpNet>,
 }
 
-/// Whether `service` only supplies routes, and leaves the decision to the firewall rules.
-fn is_for_rules_only(service: &Service, has_transport: bool) -> bool {
-    let has_route =
-        !matches!(&service.route, ServiceRouting::ServiceRoutes(set) if set.routes.is_empty());
-    let denies_all = |it: &AccessRule| {
-        !it.allow && it.tenant.is_none() && it.prefix.is_some_and(|it| it.prefix_len() == 0)
-    };
-    matches!(service.access.rules(), [only] if denies_all(only))
-        && has_route
-        && (!has_transport || service.is_port_forward())
-}
-
 impl DenyingServices {
     pub(super) fn add(&mut self, inputs: &[ServiceInput], is_enabled: bool) {
         let may_deny = |it: &&ServiceInput| !is_enabled || it.access.iter().any(|it| !it.allow);
@@ -67,12 +55,7 @@ impl DenyingServices {
             let positions: Vec<_> = all
                 .filter(|it| !service.access.is_allow_rule(*it))
                 .collect();
-            let is_default_or_forward =
-                service.is_port_forward() || input.prefixes.iter().any(|it| it.prefix_len() == 0);
-            if positions.is_empty()
-                || is_default_or_forward
-                    && is_for_rules_only(&service, !input.transports.is_empty())
-            {
+            if positions.is_empty() {
                 continue;
             }
             if service.access.denials().next().is_some() {
@@ -148,9 +131,8 @@ impl DenyingServices {
                 }
             }
         }
-        let forward = selected.filter(|it| {
-            it.is_port_forward() && !is_for_rules_only(it.service, it.transport.is_some())
-        })?;
+        let forward =
+            selected.filter(|it| it.is_port_forward() && !it.service.access.is_left_to_rules())?;
         let position = forward.service.access.rules().len();
         let default = Denial {
             service: forward.service,
@@ -194,7 +176,6 @@ impl<'a> Denial<'a> {
     pub fn yields_to(&self, rule: &FirewallRule, key: &FlowKey) -> bool {
         let is_default_of_disabled_service = self.entry().is_none() && self.prefix.is_some();
         is_default_of_disabled_service
-            || is_for_rules_only(self.service, self.transport.is_some())
             || self.is_sender_named(rule, key.src.ip) && self.is_service_named(rule, key)
     }
 

@@ -49,6 +49,8 @@ pub enum DefaultAccess {
     Private,
     /// Allow by default.
     Public,
+    /// Deny by default, but let any `allow` rule admit the sender, even to a port forward.
+    Rules,
 }
 
 /// A protocol with a range of destination ports.

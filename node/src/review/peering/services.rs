@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 
 use config::valid::{
-    Adjacency, DefaultAccess, ForwardingMethod, NatAction, NetworkInterface, Peer,
-    PoolPortAllocation, Service, SourceNatMode, TransportProtocol,
+    Adjacency, ForwardingMethod, NatAction, NetworkInterface, Peer, PoolPortAllocation, Service,
+    SourceNatMode, TransportProtocol,
 };
 use forwarding::model::site_networks::is_internet_wide;
 use ipnet::IpNet;
-use session::policy::{self, RangeSet, ServiceAccessList};
+use session::policy::RangeSet;
 use types::Name;
 
 use super::{
     PeeringReview, adjacencies_to, local_routes_of, overlaps_any, peer_entry, peers_of_service,
     subnets_of,
 };
-use crate::plan::policy::compile_access_rule;
+use crate::plan::policy::access_list;
 
 /// The smallest IPv4 path MTU that carries an IPv6 packet of 1,280 bytes.
 const MIN_MTU_FOR_IPV6_OVER_IPV4: u16 = 1_353;
@@ -254,18 +254,7 @@ impl<'a> PeeringReview<'a> {
 
 /// Whether the access policy of `service` admits some host of `tenant` in `subnet`.
 fn may_use(service: &Service, tenant: &Name, subnet: IpNet) -> bool {
-    let default = match service.default_access {
-        DefaultAccess::Private => policy::DefaultAccess::Private,
-        DefaultAccess::Public => policy::DefaultAccess::Public,
-    };
-    let access = ServiceAccessList::new(
-        service
-            .access_policies
-            .iter()
-            .map(compile_access_rule)
-            .collect(),
-        default,
-    );
+    let access = access_list(service, &service.access_policies);
     let (hosts, sources) = (
         RangeSet::of_prefixes([subnet]),
         access.first_match_sources_per_rule(Some(tenant)),

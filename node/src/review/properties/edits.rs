@@ -6,7 +6,7 @@ use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 
 use super::site::{
     AccessPolicy, Action, Addresses, Link, PEER_NETWORK, PUBLIC_ADDRESS, Route, Rule, SSH_PORT,
-    Sender, Service, Site, ip, net,
+    Scope, Sender, Service, Site, ip, net,
 };
 
 pub(super) const PORTS: [u16; 3] = [SSH_PORT, 443, Service::FORWARD_PORT];
@@ -116,7 +116,7 @@ impl Generator {
                 prefix: net(prefix),
                 port: None,
                 route: self.pick(&[Route::Uplinks, Route::Uplinks, Route::Learned]),
-                is_public: false,
+                scope: Scope::Private,
                 is_enabled: true,
                 access: [(Sender::Tenant(Link::Lan), true)].into(),
             };
@@ -192,7 +192,7 @@ impl Generator {
             prefix: net(self.pick(&DESTINATIONS)),
             port: self.maybe(35, |it| it.pick(&PORTS)),
             route: self.pick(&[Route::Uplinks, Route::Learned]),
-            is_public: false,
+            scope: self.pick(&[Scope::Private, Scope::Private, Scope::Rules]),
             is_enabled: true,
             access,
         };
@@ -213,7 +213,8 @@ impl Generator {
                 service.route = Route::Forward(ip(server));
                 service.prefix = ip(PUBLIC_ADDRESS).into();
                 service.port = Some(self.pick(&[SSH_PORT, 443]));
-                service.is_public = self.chance(60);
+                service.scope =
+                    self.pick(&[Scope::Public, Scope::Public, Scope::Private, Scope::Rules]);
                 let outside = (Sender::Prefix(net("198.51.100.0/25")), true);
                 service.access = self.maybe(50, |_| outside).into_iter().collect();
             }

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use super::edits::Edit;
 use super::site::{
     AccessPolicy, Action, Addresses, LEARNED_NETWORK, Link, PEER_NETWORK, PUBLIC_ADDRESS,
-    ROUTER_ADDRESS, Route, Rule, Sender, Service, Site, ip, net,
+    ROUTER_ADDRESS, Route, Rule, Scope, Sender, Service, Site, ip, net,
 };
 
 /// A TCP connection attempt.
@@ -70,10 +70,16 @@ impl Service {
         self.prefix.contains(&flow.destination) && self.port.is_none_or(|it| it == flow.port)
     }
 
-    /// Like [`Self::covers`], but a route to a tunnel or a peer makes the addresses private on all ports.
+    /// Whether the service places `address` behind a tunnel or a peer, which makes it private on all ports.
+    fn is_remote(&self, address: IpAddr) -> bool {
+        matches!(self.route, Route::Tunnel | Route::Peer { .. }) && self.prefix.contains(&address)
+    }
+
+    /// Whether the service covers the flow, or keeps one of its addresses off the uplinks.
     fn claims(&self, flow: Flow) -> bool {
-        let is_remote = matches!(self.route, Route::Tunnel | Route::Peer { .. });
-        self.covers(flow) || is_remote && self.prefix.contains(&flow.destination)
+        self.covers(flow)
+            || self.is_remote(flow.destination)
+            || flow.ingress.is_uplink() && self.is_remote(flow.source)
     }
 
     fn is_internet(&self) -> bool {
@@ -83,7 +89,8 @@ impl Service {
     /// Whether the access policy lets the sender in. Naming an allowed sender restricts a public service.
     fn admits(&self, flow: Flow) -> bool {
         let is_restricted = self.access.values().any(|allows| *allows);
-        senders(&self.access, flow, true).next().is_some() || self.is_public && !is_restricted
+        senders(&self.access, flow, true).next().is_some()
+            || self.scope == Scope::Public && !is_restricted
     }
 }
 
@@ -220,22 +227,18 @@ impl Site {
             let is_denied = denials(&self.ssh, flow).next().is_some();
             return (is_denied || !is_allowed).then_some("a host service is open");
         }
+        let has_private_source = |it: &Service| it.is_remote(flow.source) && !is_default(it.prefix);
+        if flow.ingress.is_uplink() && self.services.values().any(has_private_source) {
+            return Some("an uplink accepts a private source");
+        }
         let is_inner = matches!(delivery, Delivery::Link(link) if !link.is_uplink())
             && self.is_behind(&Link::ALL, flow.destination);
         let stays_in_site = is_inner || !matches!(delivery, Delivery::Link(_));
         let is_specific = rule.is_some_and(Rule::is_specific);
-        let names_a_sender = |it| !matches!(it, Sender::Prefix(prefix) if is_default(prefix));
         let is_denied = self
             .services_covering(flow)
             .filter(|it| !(it.is_internet() && stays_in_site))
-            // The Internet service's only entry may restate its default.
-            .filter(|it| {
-                !(it.is_internet()
-                    && it.access.len() == 1
-                    && !it.access.keys().any(|it| names_a_sender(*it)))
-            })
-            .flat_map(|it| denials(&it.access, flow))
-            .any(|it| rule.is_none() || names_a_sender(it));
+            .any(|it| denials(&it.access, flow).next().is_some());
         if is_denied && !is_specific {
             return Some("a deny entry is lifted");
         }
@@ -250,7 +253,10 @@ impl Site {
                 && is_forward == matches!(delivery, Delivery::Forwarded(..))
         });
         if matches!(delivery, Delivery::Forwarded(..)) {
-            let names_a_source = |it: &Service| it.access.values().any(|allows| *allows);
+            let names_a_source = |it: &Service| {
+                it.is_enabled && it.scope == Scope::Private
+                    || it.access.values().any(|allows| *allows)
+            };
             let mut forwards = self.services_covering(flow);
             let is_restricted =
                 forwards.any(|it| matches!(it.route, Route::Forward(_)) && names_a_source(it));
@@ -332,9 +338,9 @@ impl Edit {
                 service(number).claims(flow),
                 "a change of a service admits other flows",
             ),
-            // The last allowed sender is the whole restriction of a public service.
+            // Unless a service is private, its last allowed sender is its whole restriction.
             Self::Access(Some(number), sender, None | Some(false))
-                if service(number).is_public
+                if service(number).scope != Scope::Private
                     && service(number).access.get(sender) == Some(&true) =>
             {
                 (

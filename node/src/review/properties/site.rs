@@ -99,13 +99,20 @@ pub(super) enum Route {
     Forward(IpAddr),
 }
 
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Scope {
+    Private,
+    Public,
+    Rules,
+}
+
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Service {
     /// For a port forward, the public address.
     pub(super) prefix: IpNet,
     pub(super) port: Option<u16>,
     pub(super) route: Route,
-    pub(super) is_public: bool,
+    pub(super) scope: Scope,
     pub(super) is_enabled: bool,
     pub(super) access: AccessPolicy,
 }
@@ -299,9 +306,7 @@ impl Site {
     fn write_service(&self, lines: &mut Lines, number: u32, service: &Service) {
         let path = format!("service s{number}");
         lines.add(&path, format!("enabled {}", service.is_enabled));
-        if service.is_public {
-            lines.add(&path, "scope public");
-        }
+        lines.add(&path, format!("scope {:?}", service.scope).to_lowercase());
         if let Some(port) = service.port {
             lines.add(&path, format!("transport tcp port-range {port}"));
         }

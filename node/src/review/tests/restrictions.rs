@@ -151,7 +151,10 @@ fn only_a_rule_that_names_the_router_opens_a_host_service() {
 fn allowed_source_restricts_a_public_forward_against_general_rules() {
     let restricted = "service web access-policy 198.51.100.0/24";
     let from = |source| format!("{TO_WEB}, source {source}");
-    assert_listed(restricted, &["service web", "although its scope is public"]);
+    assert_listed(
+        restricted,
+        &["service web", "although its scope is not private"],
+    );
     let server = "destination 198.19.20.80, destination-port 8080, action allow";
     for more in [String::new(), rule(10, "action allow"), rule(10, server)] {
         let lines = format!("{restricted};{more}");
@@ -167,15 +170,32 @@ fn allowed_source_restricts_a_public_forward_against_general_rules() {
 }
 
 #[test]
-fn service_that_only_denies_everybody_leaves_the_decision_to_rules() {
-    let lines = "service web scope private; service web access-policy 0.0.0.0/0 permission deny";
-    let flows = format!("{TO_WEB}, source 198.18.9.9");
-    assert_reaches(lines, &flows, "never");
-    assert_reaches(
-        &format!("{lines};{}", rule(10, "action allow")),
-        &flows,
-        "always",
+fn only_scope_rules_and_a_stored_import_leave_a_forward_to_general_rules() {
+    let denial = "service web access-policy 0.0.0.0/0 permission deny";
+    let stored = format!(
+        "delete service web scope; {denial}
+        service web access-policy 0.0.0.0/0 description \"only firewall rules allow this service\""
     );
+    let flows = format!("{TO_WEB}, source 198.18.9.9");
+    for (lines, reach) in [
+        ("service web scope rules".to_owned(), "always"),
+        (stored.clone(), "always"),
+        (
+            format!("{stored}; service web access-policy guest permission deny"),
+            "always",
+        ),
+        (format!("{stored}; service web scope private"), "never"),
+        (format!("service web scope private; {denial}"), "never"),
+        (format!("service web scope rules; {denial}"), "never"),
+        (
+            "service web scope rules; service web access-policy 198.51.100.0/24".to_owned(),
+            "never",
+        ),
+    ] {
+        assert_reaches(&lines, &flows, "never");
+        let allowed = format!("{lines};{}", rule(10, "action allow"));
+        assert_reaches(&allowed, &flows, reach);
+    }
 }
 
 #[test]
@@ -291,14 +311,26 @@ fn wider_denial_does_not_open_a_restricted_forward_to_others() {
 }
 
 #[test]
-fn denial_of_all_senders_yields_to_a_rule_but_not_to_a_narrower_service() {
+fn denial_of_all_senders_yields_only_to_a_rule_that_names_the_service() {
     let lines = format!(
         "{PARTNER}; service closed address 198.51.0.0/16; service closed access-policy 0.0.0.0/0 permission deny
         router pair service-route closed service-name closed; router pair service-route closed next-hop a fibre"
     );
     assert_reaches(&lines, TO_PARTNER, "never");
-    let allowed = format!("{lines};{}", rule(10, "tenant staff, action allow"));
-    assert_reaches(&allowed, TO_PARTNER, "always");
+    let general = format!("{lines};{}", rule(10, "tenant staff, action allow"));
+    assert_reaches(&general, TO_PARTNER, "never");
+    let named = format!("{general}; firewall rule 10 destination 198.51.100.0/24");
+    assert_reaches(&named, TO_PARTNER, "always");
+}
+
+#[test]
+fn uplink_accepts_no_private_source_whichever_route_leads_back_to_it() {
+    let lines = "router pair tunnel vpn ipsec remote-address 198.51.100.3; router pair tunnel vpn global-id 77
+        router pair tunnel vpn ipsec pre-shared-key the-key-of-the-unit-test; router pair tunnel vpn remote-network 0.0.0.0/0
+        service far address 198.18.9.0/24; service far access-policy staff
+        router pair service-route far service-name far; router pair service-route far next-hop a vpn";
+    assert_reaches(lines, &format!("{TO_WEB}, source 198.18.9.9"), "never");
+    assert_reaches(lines, &format!("{TO_WEB}, source 198.18.200.9"), "always");
 }
 
 #[test]

@@ -30,9 +30,7 @@ impl Site {
         routes::write_uplink_groups(&mut self, &mut authority);
         forwards::write_forwards(&mut self, &mut authority)?;
         for service in authority.find_all_mut("service") {
-            let policy = service.add_block("access-policy", &["0.0.0.0/0"]);
-            policy.describe("only firewall rules allow this service");
-            policy.set("permission", "deny");
+            service.set("scope", "rules");
         }
         precedence::omit_shadowed_denials(&mut self);
         nat::write_nat(&mut self);

@@ -151,7 +151,7 @@ pub static SERVICE_ENABLED: Leaf = Leaf::new_affecting_sessions(
 pub static SERVICE_DEFAULT_ACCESS: Leaf = Leaf::new_affecting_sessions(
     "scope",
     Kind::Choice(keywords::<DefaultAccess>),
-    "Default when no access-policy matches: deny (private) or allow (public). Allowed sources restrict a public service to them.",
+    "Default when no access-policy matches: deny (private), allow (public), or allow only what a firewall rule allows (rules, from cluster version 18). Allowed sources restrict the service to them.",
 )
 .default("private");
 

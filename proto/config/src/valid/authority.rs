@@ -101,6 +101,8 @@ pub enum DefaultAccess {
     Private,
     /// Sources that match no access-policy are allowed.
     Public,
+    /// Sources that match no access-policy are left to the firewall rules.
+    Rules,
 }
 
 /// A transport protocol with the destination ports to match.

@@ -91,7 +91,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 findings.error(service.block_problem(reason, next_step));
             }
         }
-        if service.get_if_valid(&SERVICE_DEFAULT_ACCESS) == Some(DefaultAccess::Private)
+        if service.get_if_valid(&SERVICE_DEFAULT_ACCESS) != Some(DefaultAccess::Public)
             && !service
                 .blocks(&SENDER_ACCESS_POLICY)
                 .any(|it| it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Allow))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
+use types::ClusterVersion;
 
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -11,6 +12,7 @@ use crate::schema::authority::{
     PROTOCOL_AND_PORTS, PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS,
     SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE, START_PORT, TENANT,
 };
+use crate::text::parse_prefix;
 use crate::valid::{AccessSource, DefaultAccess, Permission, TransportProtocol};
 
 pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
@@ -133,12 +135,36 @@ fn check_service_access_policies(
     findings: &mut Findings,
 ) {
     let allows_any = check_access_sources(service, tenants, findings);
-    let private = service.get_if_valid(&SERVICE_DEFAULT_ACCESS) == Some(DefaultAccess::Private);
+    let scope = service.get_if_valid(&SERVICE_DEFAULT_ACCESS);
+    if scope == Some(DefaultAccess::Rules) {
+        findings.require_cluster_version(ClusterVersion::V18, service, "scope rules");
+    }
+    if scope == Some(DefaultAccess::Public) && allows_any {
+        check_public_internet_service(service, findings);
+    }
+    let private = scope == Some(DefaultAccess::Private);
     if private && !allows_any && !is_deny_only_service(service) && service.is_true(&SERVICE_ENABLED)
     {
         let reason = "it is private and no access-policy allows any source, so it is unusable";
         let next_step = "add an access-policy with a tenant, or set scope public";
         findings.add_warning(service.block_problem(reason, next_step));
+    }
+}
+
+/// Refuses allowed sources on a public service for all destinations, which they would not restrict. Beside a denial
+/// they are exceptions.
+fn check_public_internet_service(service: &Block, findings: &mut Findings) {
+    let is_everything = |it: &str| parse_prefix(it).is_some_and(|it| it.prefix_len() == 0);
+    let is_deliberate = |it: &Block| {
+        is_everything(it.key()) || it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Deny)
+    };
+    if service.value_texts(&SERVICE_ADDRESS).any(is_everything)
+        && !service.blocks(&ACCESS_POLICY).any(is_deliberate)
+    {
+        let reason =
+            "it admits everybody, so the allowed sources of its access-policy have no effect";
+        let next_step = "write 'scope private' to admit only those sources, or delete them";
+        findings.error(service.leaf_problem(&SERVICE_DEFAULT_ACCESS, reason, next_step));
     }
 }
 
@@ -179,7 +205,7 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     let enabled = |service: &&Block| service.is_true(&SERVICE_ENABLED);
     for service in authority.blocks(&SERVICE).filter(enabled) {
         let addresses = service.value_texts(&SERVICE_ADDRESS);
-        let prefixes: BTreeSet<_> = addresses.filter_map(crate::text::parse_prefix).collect();
+        let prefixes: BTreeSet<_> = addresses.filter_map(parse_prefix).collect();
         let all = matched_protocols_and_ports(service);
         for prefix in prefixes {
             let other = all.iter().find_map(|ports| {

@@ -70,6 +70,27 @@ fn private_service_without_an_allowed_source_causes_a_warning() {
 }
 
 #[test]
+fn allowed_sources_of_a_public_internet_service_are_refused_unless_they_are_exceptions() {
+    let site = || TestConfig::baseline().with_line("authority service internet scope public");
+    site().assert_errors(&[("authority service internet scope", "have no effect")]);
+    site()
+        .with_line("authority service internet access-policy 192.0.2.0/25 permission deny")
+        .assert_valid();
+}
+
+#[test]
+fn scope_rules_needs_cluster_version_18() {
+    let site = TestConfig::baseline()
+        .without_lines_starting("authority service internet access-policy")
+        .with_line("authority service internet scope rules");
+    site.assert_valid();
+    let newer = site
+        .candidate()
+        .first_setting_newer_than(types::ClusterVersion::V17);
+    assert!(newer.unwrap().0.ends_with("service internet (scope rules)"));
+}
+
+#[test]
 fn deny_only_service_needs_no_route_and_causes_no_warning() {
     let valid = TestConfig::baseline()
         .with_line("authority service blocked address 198.51.100.0/24")

@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use ipnet::Ipv6Net;
+
 use super::{access, monitoring, peer};
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -15,10 +17,11 @@ use crate::schema::authority::{
 };
 use crate::schema::multicast::SENDER_ACCESS_POLICY;
 use crate::schema::peer::SECURITY_POLICY;
-use crate::schema::{DefaultIdleTimeouts, ICMP_TIMEOUTS, TCP_TIMEOUTS, UDP_TIMEOUTS};
+use crate::schema::{DESCRIPTION, DefaultIdleTimeouts, ICMP_TIMEOUTS, TCP_TIMEOUTS, UDP_TIMEOUTS};
 use crate::valid::{
-    AccessPolicy, Authority, IdleTimeouts, PortRange, ProtocolPortMatch, Service, ServicePolicy,
-    SessionType, SessionTypes, Tenant, TenantMember, TransportProtocol, TransportStateEnforcement,
+    AccessPolicy, Authority, DefaultAccess, IdleTimeouts, Permission, PortRange, ProtocolPortMatch,
+    Service, ServicePolicy, SessionType, SessionTypes, Tenant, TenantMember, TransportProtocol,
+    TransportStateEnforcement,
 };
 use crate::value::Value;
 
@@ -92,15 +95,16 @@ fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, P
             .map(|service_policy| service_policy.transport_state_enforcement),
         None => default_transport_state_enforcement(),
     };
+    let (default_access, access_policies) = build_access(block)?;
     Ok(Service {
         name: block.get(&NAME)?,
-        default_access: block.get(&SERVICE_DEFAULT_ACCESS)?,
+        default_access,
         addresses: block.get_all(&SERVICE_ADDRESS)?,
         subnets: block.subnet_references(&SERVICE_ADDRESS),
         destination_interfaces: block.get_all(&crate::schema::nat::PORT_FORWARD_INTERFACE)?,
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: build_transports(block)?,
-        access_policies: block.map_blocks(&ACCESS_POLICY, build_access_policy)?,
+        access_policies,
         multicast_senders: block.map_blocks(&SENDER_ACCESS_POLICY, build_access_policy)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security_policy: block.find(&crate::schema::peer::SERVICE_SECURITY_POLICY)?,
@@ -109,6 +113,30 @@ fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, P
             .ok_or_else(|| block.missing_leaf_problem(&SERVICE_POLICY_REF))?,
         service_policy,
     })
+}
+
+/// Builds the scope and the access policy of `service`.
+///
+/// An import that was stored before cluster version 18 states `scope rules` as a denial of `0.0.0.0/0` with a fixed
+/// description. That entry outranked allowed tenants, which therefore keep to IPv6.
+fn build_access(service: &Block) -> Result<(DefaultAccess, Vec<AccessPolicy>), Problem> {
+    const STORED_IMPORT: &str = "only firewall rules allow this service";
+    let mut entries = service.map_blocks(&ACCESS_POLICY, build_access_policy)?;
+    let stored = service.blocks(&ACCESS_POLICY).position(|it| {
+        it.key() == "0.0.0.0/0"
+            && it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Deny)
+            && it.value_texts(&DESCRIPTION).eq([STORED_IMPORT])
+    });
+    let Some(position) = stored.filter(|_| !service.has(&SERVICE_DEFAULT_ACCESS)) else {
+        return Ok((service.get(&SERVICE_DEFAULT_ACCESS)?, entries));
+    };
+    entries.remove(position);
+    for entry in &mut entries {
+        if entry.permission == Permission::Allow {
+            entry.source.prefix.get_or_insert(Ipv6Net::default().into());
+        }
+    }
+    Ok((DefaultAccess::Rules, entries))
 }
 
 pub(super) fn build_access_policy(block: &Block) -> Result<AccessPolicy, Problem> {
