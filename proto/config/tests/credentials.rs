@@ -90,18 +90,20 @@ fn only_the_rollback_of_an_unconfirmed_commit_restores_the_keys_of_links() {
 }
 
 #[test]
-fn deleted_tunnel_returns_without_its_users_and_a_renamed_user_keeps_access() {
+fn tunnel_returns_with_its_users_only_if_its_deletion_was_unconfirmed_and_a_renamed_user_keeps_access()
+ {
     let without_bob = edited(&base(), &format!("delete {VPN} peer bob"));
     let without_tunnel = edited(&base(), "delete router r tunnel vpn");
-    for restores_links in [false, true] {
-        let rollback = roll_back(
+    let result = |restores_links| {
+        roll_back(
             &base(),
             [without_tunnel.clone()].into_iter(),
             restores_links,
-        );
-        assert_eq!(rollback.candidate, without_bob);
-        assert_eq!(rollback.kept, ["VPN peer bob of vpn stays deleted"]);
-    }
+        )
+    };
+    assert_eq!(result(false).candidate, without_bob);
+    assert_eq!(result(false).kept, ["VPN peer bob of vpn stays deleted"]);
+    assert_eq!(result(true).candidate, base());
     let renamed = edited(&base(), &format!("move {VPN} peer bob to robert"));
     assert_eq!(
         roll_back(&base(), [renamed].into_iter(), false).candidate,

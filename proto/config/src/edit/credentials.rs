@@ -110,8 +110,9 @@ pub struct Rollback {
 /// Returns to `target` without reviving a credential that the `later` revisions, newest first, have deleted, disabled or
 /// replaced.
 ///
-/// A tunnel or link that was deleted as a whole returns with its last keys, but without its VPN users. `restores_links`
-/// returns the replaced keys of links to other routers as well: an unconfirmed change of those may be what has cut the operator off.
+/// A tunnel or link that was deleted as a whole returns with its last keys. `restores_links` also returns the VPN users of
+/// such a tunnel, and the replaced keys of links to other routers: an unconfirmed change of those may be what has cut the
+/// operator off.
 pub fn roll_back(
     target: &Candidate,
     mut later: impl Iterator<Item = Candidate>,
@@ -129,7 +130,9 @@ pub fn roll_back(
         let valid = holders(&newer).into_iter().map(|it| it.1);
         let valid: BTreeSet<_> = valid.flat_map(credential_values).collect();
         pending.retain(|(path, block)| {
-            let is_decided = !is_link(block) || newer.has_block_at(&scope(path));
+            let returns_with_link = is_link(block)
+                || restores_links && block.branch.is_one_of(&[&tunnel::WIREGUARD_PEER]);
+            let is_decided = !returns_with_link || newer.has_block_at(&scope(path));
             if is_decided {
                 rollback.keep_revocations(path, block, &newer, &valid);
             }
