@@ -61,6 +61,7 @@ pub(crate) fn review_config(
         review.problems.extend(problems.take(MAX_LISTED_ITEMS));
         if let Some(old) = old.as_deref().and_then(|it| it.router(name)) {
             let exposed = tunnels::exposed_networks(old, located).into_iter();
+            let exposed = exposed.chain(tunnels::switched_tunnels(old, located));
             review
                 .access_changes
                 .extend(exposed.map(|it| format!("{prefix}{it}")));

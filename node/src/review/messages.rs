@@ -162,7 +162,7 @@ pub(super) fn finding_problem(finding: &PolicyFinding, router: &Name) -> Problem
         PolicyFinding::UnmatchedRule(number) => warning(
             &rule(number),
             "it can never match, because no flow that can arrive meets all its conditions",
-            "check its interfaces, address families and ICMP types, and that an allow rule names the destination after NAT",
+            "check its interfaces against the routes, its address families and ICMP types, and that an allow rule names the destination after NAT",
         ),
         PolicyFinding::UndeliverableRule(number) => warning(
             &rule(number),

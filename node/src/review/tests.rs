@@ -173,6 +173,24 @@ fn review_says_that_a_network_without_its_tunnel_can_leave_unencrypted() {
 }
 
 #[test]
+fn review_names_a_tunnel_that_is_switched_on_or_off() {
+    let lines = [
+        "router pair tunnel vpn ipsec remote-address 198.18.7.7",
+        "router pair tunnel vpn ipsec pre-shared-key example",
+        "router pair tunnel vpn enabled false",
+    ];
+    let (on, off) = (office_config_with(&lines[..2]), office_config_with(&lines));
+    let changes = |old, new| {
+        review_config(Some(old), new, None)
+            .access_changes
+            .join("\n")
+    };
+    assert!(changes(&on, &off).contains("loses the access that leads through tunnel vpn"));
+    assert!(changes(&off, &on).contains("gains the access that leads through tunnel vpn"));
+    assert_eq!(changes(&off, &off), "");
+}
+
+#[test]
 fn review_lists_the_ports_that_a_tunnel_opens_unless_a_rule_drops_them() {
     let tunnel = [
         "uplink fibre",

@@ -1,4 +1,4 @@
-//! Finds the networks whose traffic a commit stops keeping off the uplinks.
+//! Describes the changes of tunnels that the comparison of policies does not show.
 
 use std::collections::BTreeSet;
 
@@ -54,4 +54,28 @@ pub(super) fn exposed_networks(old: &Router, new: &Router) -> Vec<String> {
         ))
     };
     old.tunnels.iter().filter_map(sentence).collect()
+}
+
+/// Returns a sentence for each tunnel that `new` enables or disables. The analysis takes every path for working.
+pub(super) fn switched_tunnels(old: &Router, new: &Router) -> Vec<String> {
+    let is_switched = |tunnel: &&Tunnel| {
+        let mut before = old.tunnels.iter();
+        before.any(|it| it.name == tunnel.name && it.is_enabled != tunnel.is_enabled)
+    };
+    let sentence = |it: &Tunnel| {
+        let (state, effect) = if it.is_enabled {
+            ("enabled", "gains")
+        } else {
+            ("disabled", "loses")
+        };
+        format!(
+            "everybody {effect} the access that leads through tunnel {}, which is now {state}",
+            it.name
+        )
+    };
+    new.tunnels
+        .iter()
+        .filter(is_switched)
+        .map(sentence)
+        .collect()
 }
