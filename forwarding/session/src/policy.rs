@@ -24,7 +24,7 @@ mod rule_index;
 mod services;
 mod tenants;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
@@ -416,7 +416,7 @@ impl Policy {
         })
     }
 
-    /// Whether any service has a `deny` entry, or is disabled and private.
+    /// Whether any service has a `deny` entry, or is disabled.
     pub const fn has_denials(&self) -> bool {
         !self.denying_services.is_empty()
     }
@@ -440,7 +440,18 @@ impl Policy {
         self.denying_services.find_map(selected, &key, visit)
     }
 
-    /// The transports of the services that cover `destination` and deny some sender.
+    /// Whether one of the disabled services `names` would route the flow `key` in place of `selected`.
+    pub fn has_disabled_match(
+        &self,
+        selected: Option<ServiceMatch<'_>>,
+        key: &FlowKey,
+        names: &BTreeSet<Name>,
+    ) -> bool {
+        let services = &self.denying_services;
+        !names.is_empty() && services.has_disabled_match(selected, key, |it| names.contains(it))
+    }
+
+    /// The transports of the services that cover `destination`, and are disabled or deny some sender.
     pub fn denied_transports(&self, destination: IpAddr) -> Vec<&Transport> {
         self.denying_services.transports(destination)
     }
@@ -460,7 +471,7 @@ impl Policy {
         self.services.covering(destination)
     }
 
-    /// The destination prefixes of all services, including the disabled ones that deny some sender.
+    /// The destination prefixes of all services, including the disabled ones.
     pub fn service_prefixes(&self) -> impl Iterator<Item = IpNet> {
         self.services
             .prefixes()

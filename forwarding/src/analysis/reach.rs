@@ -380,12 +380,16 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         }
         let service = delivery.service();
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
+        let egress = delivery.egress.map(|it| it.hop.interface);
         let bypassed = delivery.classification.service.filter(|it| {
-            *it.route == ServiceRouting::Fib
-                && delivery.no_service_reason == Some(DropReason::InnerDestination)
+            let hops = service_routes(it.service)
+                .iter()
+                .flat_map(|it| it.next_hops.iter().flatten());
+            delivery.no_service_reason == Some(DropReason::InnerDestination)
+                && (*it.route == ServiceRouting::Fib
+                    || hops.map(|it| Some(it.interface)).any(|it| it == egress))
         });
         let kept = bypassed.map(|it| self.allowed_flows(&it.service.access, sender.tenant).0);
-        let egress = delivery.egress.map(|it| it.hop.interface);
         let target = self.delivery_target(key, delivery);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
             true if is_routed => {

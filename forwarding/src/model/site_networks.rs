@@ -26,6 +26,8 @@ pub struct SiteNetworks {
     pub uplink_prefixes: BTreeSet<IpNet>,
     /// The service-routes with `direct true`.
     pub direct_routes: BTreeSet<Name>,
+    /// The disabled services that would send Internet traffic into a tunnel or to an encrypted peer.
+    pub disabled_tunnel_services: BTreeSet<Name>,
     /// The prefixes that the configuration routes through tunnels, each with its next hops of all distances.
     pub tunnel_routes: fib::Fib,
     /// The addresses from which peers may use the site's encrypted services; `None` on a router without peers.

@@ -355,8 +355,9 @@ impl<'a> ForwardingDecider<'a> {
             Target::Hops(hops) if is_narrower || is_connected => {
                 let exit = delivery.egress.map(|it| it.hop.interface);
                 let is_inner = |giid| Some(giid) != exit && !self.is_uplink(giid);
-                // The next hop of a default service is an uplink even without NAT.
-                let leaves_site = exit.is_some_and(|it| self.is_uplink(it))
+                // The next hop of a default service leads out of the site even if it is no uplink.
+                let leaves_site = exit
+                    .is_some_and(|it| self.is_uplink(it) || self.is_internet_uplink(it))
                     || matched.prefix_len == 0
                         && (is_connected || exit.is_some_and(|it| self.is_tunnel(it)));
                 if leaves_site && hops.iter().all(|it| is_inner(it.interface)) {

@@ -77,44 +77,41 @@ impl<'a> ForwardingDecider<'a> {
     /// Whether `delivery` takes the flow `key` out of the site, although its destination is private before or after NAT,
     /// or the flow belongs to a tunnel or a peer.
     pub(crate) fn exposes(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
-        delivery.egress.is_some_and(
-            |Egress {
-                 hop, destination, ..
-             }| {
-                let is_addressed_privately = || {
-                    let addressed = self.key_for_service_match(key).dst.ip;
-                    self.is_private(addressed) && !self.topology.is_router_address(addressed)
-                };
-                let mut selection = delivery.classification;
-                selection.service = selection
-                    .service
-                    .filter(|_| delivery.no_service_reason.is_none());
-                let is_private = self.is_private(destination.ip)
-                    || destination.ip != key.dst.ip && is_addressed_privately();
-                is_private && self.leaves_site(hop, destination.ip)
-                    || self.bypasses_encryption(hop, selection, destination.ip)
-            },
-        )
+        let Some((hop, dst)) = delivery.egress.map(|it| (it.hop, it.destination)) else {
+            return false;
+        };
+        let is_addressed_privately = || {
+            let addressed = self.key_for_service_match(key).dst.ip;
+            self.is_private(addressed) && !self.topology.is_router_address(addressed)
+        };
+        let is_private =
+            self.is_private(dst.ip) || dst.ip != key.dst.ip && is_addressed_privately();
+        is_private && self.leaves_site(hop, dst.ip)
+            || self.bypasses_encryption(hop, delivery.classification, &FlowKey { dst, ..*key })
     }
 
-    /// Whether `hop` is on an uplink that replaces a default route through a tunnel, or a preferred tunnel or encrypted
-    /// peer of the service, although the configuration does not ask for that.
-    fn bypasses_encryption(
-        self,
-        hop: Hop,
-        selection: Classification<'_>,
-        destination: IpAddr,
-    ) -> bool {
-        if !self.topology.has_tunnels && !self.has_encrypted_services()
+    /// Whether `hop` is on an uplink that replaces a default route through a tunnel, or the preferred tunnel or encrypted
+    /// peer of a service, even a disabled one, although the configuration does not ask for that.
+    fn bypasses_encryption(self, hop: Hop, selection: Classification<'_>, key: &FlowKey) -> bool {
+        let (networks, destination) = (self.site_networks(), key.dst.ip);
+        let disabled = &networks.disabled_tunnel_services;
+        if !self.topology.has_tunnels && !self.has_encrypted_services() && disabled.is_empty()
             || !self.is_internet_uplink(hop.interface)
         {
             return false;
         }
         let is_routed_into_tunnel = self.tunnel_route(destination).is_some();
-        let Some(matched) = selection.service else {
-            return is_routed_into_tunnel;
+        let replaces_disabled = self
+            .policy()
+            .has_disabled_match(selection.service, key, disabled);
+        let has_uplink_route = || {
+            let route = self.lookup_route(destination);
+            route.is_some_and(|it| networks.uplink_prefixes.contains(&it.prefix))
         };
-        let (networks, service) = (self.site_networks(), matched.service);
+        let Some(matched) = selection.service else {
+            return is_routed_into_tunnel || replaces_disabled && !has_uplink_route();
+        };
+        let service = matched.service;
         let routes = match &service.route {
             ServiceRouting::ServiceRoutes(set) => Some(set.for_tenant(selection.tenant)),
             ServiceRouting::Fib | ServiceRouting::SvrPeers(_) => None,
@@ -124,12 +121,9 @@ impl<'a> ForwardingDecider<'a> {
             .clone()
             .filter(|route| has_next_hop_on(route, |it| it == hop.interface));
         let own = own.min_by_key(|it| it.priority);
-        let is_exception = match own {
-            Some(route) => networks.direct_routes.contains(&route.name),
-            None => self
-                .lookup_route(destination)
-                .is_some_and(|it| networks.uplink_prefixes.contains(&it.prefix)),
-        };
+        let is_exception = own.map_or_else(has_uplink_route, |it| {
+            networks.direct_routes.contains(&it.name)
+        });
         let prefers_tunnel = routes.any(|route| {
             own.is_none_or(|own| route.priority <= own.priority)
                 && has_next_hop_on(route, |it| self.is_tunnel(it))
@@ -144,7 +138,11 @@ impl<'a> ForwardingDecider<'a> {
                 || matched.transport.is_some()
                 || !is_internet_wide(prefix_containing(destination, matched.prefix_len))
         });
-        !is_exception && (prefers_tunnel || prefers_peer || is_routed_into_tunnel && !is_split)
+        !is_exception
+            && (prefers_tunnel
+                || prefers_peer
+                || replaces_disabled
+                || is_routed_into_tunnel && !is_split)
     }
 
     /// The tunnel that carries the flow `key`, if the egress rule forbids the uplink that its service has chosen.
@@ -165,7 +163,7 @@ impl<'a> ForwardingDecider<'a> {
         key: &FlowKey,
     ) -> Option<Egress<'a>> {
         let all = self
-            .bypasses_encryption(hop, selection, key.dst.ip)
+            .bypasses_encryption(hop, selection, key)
             .then(|| self.all_possible_egresses(selection, key))?;
         let all = all.into_iter().chain(self.best_fib_egress(key));
         all.filter(|it| self.is_tunnel(it.hop.interface))
@@ -233,13 +231,8 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     fn delivers_reply(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
-        delivery.egress.is_some_and(
-            |Egress {
-                 hop,
-                 destination: dst,
-                 ..
-             }| { self.exposes_reply(&FlowKey { dst, ..*key }, hop) },
-        )
+        let path = delivery.egress.map(|it| (it.hop, it.destination));
+        path.is_some_and(|(hop, dst)| self.exposes_reply(&FlowKey { dst, ..*key }, hop))
     }
 
     /// Refuses a peer's flow `key` to an encrypted server, if the router could not recognize the replies without their
@@ -286,7 +279,7 @@ impl BatchEnv {
             let mut selection = decider.classify_router_flow(key);
             // The router's flows use no peers.
             selection.service = selection.service.filter(|it| !it.service.has_peers());
-            decider.bypasses_encryption(hop, selection, destination)
+            decider.bypasses_encryption(hop, selection, key)
         };
         refuse_if(
             is_private && decider.leaves_site(hop, destination)

@@ -8,10 +8,11 @@ use session::ServiceRouting;
 use types::{FlowKey, Giid, Name};
 
 use super::decision::{ForwardingDecider, ServiceAndEgress};
+use crate::model::site_networks::is_internet_wide;
 
 impl ForwardingDecider<'_> {
-    /// Whether a default service that follows the FIB would deliver the flow `key` to another inner network. The
-    /// networks of the sender's own tenant are not separate.
+    /// Whether a default service that follows the FIB or a tunnel would deliver the flow `key` to another inner network.
+    /// The networks of the sender's own tenant are not separate.
     pub(super) fn enters_other_inner_network(
         self,
         delivery: &ServiceAndEgress<'_>,
@@ -24,7 +25,8 @@ impl ForwardingDecider<'_> {
         let (exit, tenant) = (egress.hop.interface, delivery.classification.tenant);
         let tenant_of_exit = || self.topology.by_giid(exit)?.plan.tenant.as_ref();
         matched.prefix_len == 0
-            && matches!(matched.route, ServiceRouting::Fib)
+            && (matches!(matched.route, ServiceRouting::Fib)
+                || self.is_tunnel(exit) && self.is_routed_through(key.dst.ip, exit))
             && self.is_inner_destination(tenant, exit, key.dst.ip)
             && (tenant.is_none() || tenant != tenant_of_exit())
             && !self.is_routed_through(key.src.ip, exit)
@@ -53,14 +55,18 @@ impl ForwardingDecider<'_> {
         };
         let (has_uplink, tenant) = (self.topology.has_uplink, interface.tenant.as_ref());
         let joins_tenants = || sender.zip(tenant).is_some_and(|(from, to)| from != to);
-        if self.leads_outside(exit) || !has_uplink && !joins_tenants() {
+        if self.is_uplink(exit) || !has_uplink && !joins_tenants() {
             return false;
         }
         let route = self.lookup_route(address);
-        let Some(route) = route.filter(|it| it.prefix.prefix_len() > 0) else {
+        let Some(route) = route.filter(|it| !is_internet_wide(it.prefix)) else {
             return false;
         };
         let is_configured = matches!(route.path.origin(), Origin::Connected | Origin::Static);
+        // What a tunnel with source NAT has learned may be the Internet.
+        if interface.is_tunnel && (is_configured || self.leads_outside(exit)) {
+            return is_configured;
+        }
         let has_gateway = || {
             let rules = self.policy().nat().interface(exit);
             rules.is_some_and(|it| !it.gateways.is_empty())

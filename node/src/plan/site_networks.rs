@@ -99,7 +99,11 @@ impl<'a> Site<'a> {
             .service_routes
             .iter()
             .filter(|it| it.options.is_direct);
+        let disabled = self.services.iter();
+        let disabled = disabled
+            .filter(|it| !it.is_enabled && it.is_internet_wide() && self.requires_encryption(it));
         SiteNetworks {
+            disabled_tunnel_services: disabled.map(|it| it.service.name.clone()).collect(),
             uplinks: self.uplinks.clone(),
             peer_clients: (!self.router.adjacencies.is_empty())
                 .then(|| self.peer_clients(&private)),
@@ -178,6 +182,25 @@ impl<'a> Site<'a> {
         };
         let preferred = routed.routes.iter().copied().find(is_preferred);
         preferred.filter(|_| !route.options.is_direct)
+    }
+
+    /// Whether `routed` sends some tenant's flows into a tunnel or to an encrypted peer, and never to an uplink.
+    fn requires_encryption(&self, routed: &RoutedService<'a>) -> bool {
+        let is_encrypted = |route: &ServiceRoute| {
+            next_hops_of(route)
+                .iter()
+                .any(|it| self.router.is_tunnel(it.via.giid))
+                || !peers_of(route).is_empty() && self.is_encrypted(routed.service)
+        };
+        let may_use_uplink = |route: &ServiceRoute| {
+            routed.routes.iter().any(|it| {
+                it.options.tenants == route.options.tenants
+                    && self.uplink_hop(it).is_some()
+                    && self.encrypted_route_before(routed, it).is_none()
+            })
+        };
+        let mut routes = routed.routes.iter();
+        routes.any(|it| is_encrypted(it) && !may_use_uplink(it))
     }
 
     fn is_encrypted(&self, service: &Service) -> bool {

@@ -16,7 +16,7 @@ use super::rule::RuleLabel;
 use super::services::{Service, ServiceMatch, compile_service};
 use super::tenants::is_self_or_ancestor;
 
-/// The services that deny some sender, indexed by destination.
+/// The services that are disabled or deny some sender, indexed by destination.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DenyingServices {
     services: Vec<DenyingService>,
@@ -55,9 +55,6 @@ impl DenyingServices {
             let positions: Vec<_> = all
                 .filter(|it| !service.access.is_allow_rule(*it))
                 .collect();
-            if positions.is_empty() {
-                continue;
-            }
             if service.access.denials().next().is_some() {
                 self.boundaries.extend(&input.prefixes);
             } else {
@@ -95,6 +92,24 @@ impl DenyingServices {
         let all = self.by_prefix.cover(&destination).flat_map(|(_, it)| it);
         all.filter_map(|(_, transport)| transport.as_ref())
             .collect()
+    }
+
+    /// Whether a disabled service for which `is_wanted` holds would route the flow `key` in place of `selected`.
+    pub(super) fn has_disabled_match(
+        &self,
+        selected: Option<ServiceMatch<'_>>,
+        key: &FlowKey,
+        is_wanted: impl Fn(&Name) -> bool,
+    ) -> bool {
+        let destination = IpNet::from(key.dst.ip);
+        self.by_prefix.cover(&destination).any(|(prefix, list)| {
+            list.iter().any(|(index, transport)| {
+                let (service, transport) = (self.services.get(*index), transport.as_ref());
+                service.is_some_and(|it| !it.is_enabled && is_wanted(&it.service.name))
+                    && transport.is_none_or(|it| it.covers(key.protocol, key.dst.port))
+                    && selected.is_none_or(|it| it.is_outranked_by(prefix.prefix_len(), transport))
+            })
+        })
     }
 
     /// Calls `visit` with each denial that covers the flow `key`, whatever its sender, until it returns a value.

@@ -106,16 +106,21 @@ impl Generator {
             ssh: [(Sender::Prefix(net("192.0.2.10/32")), true)].into(),
             ..Site::default()
         };
+        for (link, percent) in [(Link::Wan, 80), (Link::Wan2, 80), (Link::Cloud, 25)] {
+            site.translating.extend(self.maybe(percent, |_| link));
+        }
         for link in [Link::Servers, Link::Guest, Link::Cloud, Link::Wan2] {
             if self.chance(55) {
                 site.links.insert(link, true);
             }
         }
         for (number, prefix) in [(1, "0.0.0.0/0"), (2, "::/0")] {
+            let route = self.pick(&[Route::Uplinks, Route::Uplinks, Route::Learned]);
+            let is_tunnelled = site.has(Link::Cloud) && self.chance(20);
             let internet = Service {
                 prefix: net(prefix),
                 port: None,
-                route: self.pick(&[Route::Uplinks, Route::Uplinks, Route::Learned]),
+                route: if is_tunnelled { Route::Tunnel } else { route },
                 scope: Scope::Private,
                 is_enabled: true,
                 access: [(Sender::Tenant(Link::Lan), true)].into(),

@@ -176,7 +176,13 @@ impl Site {
         }
         let is_in = |network| net(network).contains(&flow.destination);
         let is_direct_by_name = |it: &Service| it.is_enabled && !it.is_internet();
-        let is_tunnelled = |it: &Service| it.route == Route::Tunnel && !is_default(it.prefix);
+        // Another enabled service can take over from a tunnel only Internet traffic, which it names as precisely.
+        let rank = |it: &Service| (it.prefix.prefix_len(), it.port.is_some());
+        let is_replaced = |it: &Service| {
+            let mut others = self.services_covering(flow).filter(|other| *other != it);
+            is_default(it.prefix) && others.any(|other| other.is_enabled && rank(other) >= rank(it))
+        };
+        let is_tunnelled = |it: &Service| it.route == Route::Tunnel && !is_replaced(it);
         let is_in_full_tunnel = self.has_full_tunnel
             && flow.destination.is_ipv4()
             && !self.services_covering(flow).any(is_direct_by_name);
@@ -246,7 +252,7 @@ impl Site {
             matches!(delivery, Delivery::Link(link) if self.is_behind(&[link], flow.destination));
         let is_admitted = self.services_covering(flow).any(|it| {
             let is_forward = matches!(it.route, Route::Forward(_));
-            let joins_networks = is_default(it.prefix) && it.route != Route::Tunnel && has_arrived;
+            let joins_networks = is_default(it.prefix) && has_arrived;
             it.is_enabled
                 && it.admits(flow)
                 && !joins_networks
@@ -294,19 +300,16 @@ impl Edit {
         !may_be_relayed && !is_renumbered
     }
 
-    /// Whether a rule of `old` has already named a flow from an uplink, which depends on a route back to its source.
+    /// Whether `old` has already named a flow from an uplink, which depends on a route back to its source.
     fn has_only_changed_return_route(&self, old: &Site, flow: Flow, delivery: Delivery) -> bool {
         let allows =
             |it: &Rule| it.is_enabled && it.action == Action::Allow && it.matches(flow, delivery);
-        flow.ingress.is_uplink()
-            && old.rules.values().any(allows)
-            && matches!(
-                self,
-                Self::Link(_, true)
-                    | Self::FullTunnel
-                    | Self::Service(..)
-                    | Self::EnableService(..)
-            )
+        let adds_link = matches!(self, Self::Link(_, true) | Self::FullTunnel);
+        let is_by_rule = old.rules.values().any(allows)
+            && (adds_link || matches!(self, Self::Service(..) | Self::EnableService(..)));
+        let mut services = old.services_covering(flow);
+        let is_by_service = adds_link && services.any(|it| it.is_enabled && it.admits(flow));
+        flow.ingress.is_uplink() && (is_by_rule || is_by_service)
     }
 
     /// Checks that the edit of the site `old` names a flow that it has admitted.

@@ -158,6 +158,8 @@ pub(super) struct Site {
     pub(super) links: BTreeMap<Link, bool>,
     pub(super) is_wan_leased: bool,
     pub(super) has_default_routes: bool,
+    /// The links with source NAT.
+    pub(super) translating: Vec<Link>,
     /// Whether the tunnel has `remote-network 0.0.0.0/0`.
     pub(super) has_full_tunnel: bool,
     pub(super) has_peer: bool,
@@ -261,7 +263,10 @@ impl Site {
     }
 
     fn write_uplink(&self, lines: &mut Lines, link: Link, path: &str) {
-        lines.add(path, "source-nat true");
+        lines.add(
+            path,
+            format!("source-nat {}", self.translating.contains(&link)),
+        );
         let mut addresses = vec![("198.18.2.1", 24, "198.18.2.2", "0.0.0.0/0")];
         if link == Link::Wan {
             addresses = vec![("2001:db8:2::1", 64, "2001:db8:2::10", "::/0")];
@@ -296,6 +301,10 @@ impl Site {
             "ipsec pre-shared-key the-key-of-the-property-test",
         ] {
             lines.add(path, setting);
+        }
+        if self.translating.contains(&Link::Cloud) {
+            lines.add(path, "address 198.18.6.1 prefix-length 30");
+            lines.add(path, "source-nat true");
         }
         let default = self.has_full_tunnel.then_some("0.0.0.0/0");
         for network in TUNNEL_NETWORKS.into_iter().chain(default) {

@@ -171,3 +171,42 @@ fn leased_resolvers_get_a_warning_if_the_internet_service_prefers_a_tunnel() {
         assert_eq!(warnings.count(), expected, "{lines:?}");
     }
 }
+
+/// The edits that send the office's Internet service into the tunnel, and let a rule allow everything of `staff`.
+const INTERNET_IN_TUNNEL: [&str; 9] = [
+    "delete router pair service-route fibre",
+    "delete router pair service-route cable",
+    TUNNEL_ROUTE[0],
+    TUNNEL_ROUTE[1],
+    REMOTE_NETWORK,
+    "router pair routing default-instance static-route 0.0.0.0/0 1 next-hop 203.0.113.2",
+    "firewall rule 10 tenant staff",
+    "firewall rule 10 action allow",
+    "service internet access-policy guest",
+];
+
+#[test]
+fn disabled_internet_service_through_a_tunnel_leaves_nothing_to_an_uplink() {
+    let disabled = [&INTERNET_IN_TUNNEL[..], &["service internet enabled false"]].concat();
+    assert!(!leaves(&disabled, ("staff", "198.18.200.8"), "fibre"));
+    let deleted = [
+        "delete router pair service-route vpn",
+        "delete service internet",
+    ];
+    let deleted = [&INTERNET_IN_TUNNEL[..], &deleted].concat();
+    assert!(leaves(&deleted, ("staff", "198.18.200.8"), "fibre"));
+}
+
+#[test]
+fn internet_service_through_a_tunnel_opens_none_of_its_networks() {
+    let with_nat = [
+        "router pair tunnel vpn address 198.18.6.1 prefix-length 30",
+        "router pair tunnel vpn source-nat true",
+    ];
+    for more in [&[][..], &with_nat, &[DEFAULT_ROUTE]] {
+        let lines = [&INTERNET_IN_TUNNEL[..], more].concat();
+        assert!(leaves(&lines, ("guest", "198.18.200.8"), "vpn"), "{more:?}");
+        assert!(!leaves(&lines, ("guest", "198.18.5.10"), "vpn"), "{more:?}");
+        assert!(leaves(&lines, ("staff", "198.18.5.10"), "vpn"), "{more:?}");
+    }
+}
