@@ -250,9 +250,15 @@ impl Site {
         }
         let has_arrived =
             matches!(delivery, Delivery::Link(link) if self.is_behind(&[link], flow.destination));
+        // Without source NAT on an uplink, a default service may be that of a plain router. It separates only tenants.
+        let is_plain_routing = flow.ingress.is_uplink()
+            && !self
+                .translating
+                .iter()
+                .any(|it| it.is_uplink() && self.has(*it));
         let is_admitted = self.services_covering(flow).any(|it| {
             let is_forward = matches!(it.route, Route::Forward(_));
-            let joins_networks = is_default(it.prefix) && has_arrived;
+            let joins_networks = is_default(it.prefix) && has_arrived && !is_plain_routing;
             it.is_enabled
                 && it.admits(flow)
                 && !joins_networks
@@ -304,12 +310,17 @@ impl Edit {
     fn has_only_changed_return_route(&self, old: &Site, flow: Flow, delivery: Delivery) -> bool {
         let allows =
             |it: &Rule| it.is_enabled && it.action == Action::Allow && it.matches(flow, delivery);
-        let adds_link = matches!(self, Self::Link(_, true) | Self::FullTunnel);
-        let is_by_rule = old.rules.values().any(allows)
-            && (adds_link || matches!(self, Self::Service(..) | Self::EnableService(..)));
         let mut services = old.services_covering(flow);
-        let is_by_service = adds_link && services.any(|it| it.is_enabled && it.admits(flow));
-        flow.ingress.is_uplink() && (is_by_rule || is_by_service)
+        flow.ingress.is_uplink()
+            && (old.rules.values().any(allows)
+                || services.any(|it| it.is_enabled && it.admits(flow)))
+            && matches!(
+                self,
+                Self::Link(_, true)
+                    | Self::FullTunnel
+                    | Self::Service(..)
+                    | Self::EnableService(..)
+            )
     }
 
     /// Checks that the edit of the site `old` names a flow that it has admitted.
