@@ -381,15 +381,6 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         let service = delivery.service();
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
         let egress = delivery.egress.map(|it| it.hop.interface);
-        let bypassed = delivery.classification.service.filter(|it| {
-            let hops = service_routes(it.service)
-                .iter()
-                .flat_map(|it| it.next_hops.iter().flatten());
-            delivery.no_service_reason == Some(DropReason::InnerDestination)
-                && (*it.route == ServiceRouting::Fib
-                    || hops.map(|it| Some(it.interface)).any(|it| it == egress))
-        });
-        let kept = bypassed.map(|it| self.allowed_flows(&it.service.access, sender.tenant).0);
         let target = self.delivery_target(key, delivery);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
             true if is_routed => {
@@ -410,12 +401,30 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             restricted_service: service
                 .filter(|_| denials.is_some())
                 .map(std::ptr::from_ref),
-            kept_from_inner_network: kept.unwrap_or(Node::NO_FLOWS),
+            kept_from_inner_network: self.flows_kept_from_inner_network(sender, delivery),
             ..RoutingOutcome::undeliverable(target)
         };
         self.service_facts
             .record_delivery(delivery, decider.exposes(key, delivery));
         self.split_by_deliverability(outcome, delivered)
+    }
+
+    /// The flows that the service of `delivery` allows and could route, but not into an inner network.
+    fn flows_kept_from_inner_network(
+        &mut self,
+        sender: &EquivalentSenders<'a>,
+        delivery: &ServiceAndEgress<'a>,
+    ) -> Node {
+        let egress = delivery.egress.map(|it| it.hop.interface);
+        let bypassed = delivery.classification.service.filter(|it| {
+            let routes = service_routes(it.service).iter();
+            let mut hops = routes.flat_map(|it| it.next_hops.iter().flatten());
+            delivery.no_service_reason == Some(DropReason::InnerDestination)
+                && (*it.route == ServiceRouting::Fib || hops.any(|it| Some(it.interface) == egress))
+        });
+        bypassed.map_or(Node::NO_FLOWS, |it| {
+            self.allowed_flows(&it.service.access, sender.tenant).0
+        })
     }
 
     /// The destination NAT of the flow `key` on the path `delivery`.

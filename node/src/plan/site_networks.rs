@@ -199,8 +199,8 @@ impl<'a> Site<'a> {
                     && self.encrypted_route_before(routed, it).is_none()
             })
         };
-        let mut routes = routed.routes.iter();
-        routes.any(|it| is_encrypted(it) && !may_use_uplink(it))
+        let mut all = routed.routes.iter();
+        all.any(|it| is_encrypted(it) && !may_use_uplink(it))
     }
 
     fn is_encrypted(&self, service: &Service) -> bool {
