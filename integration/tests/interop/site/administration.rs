@@ -50,13 +50,13 @@ fn log_in_twice(run: &mut SiteRun<'_>, side: Side) -> Result<[String; 2]> {
     let created = expect_cli(run, (side, &words), (true, "Password: "))?;
     let mut lines = created.lines();
     let password = lines.find_map(|it| it.strip_prefix("Password: "));
-    let login = json!({ "user": "admin", "password": password.context("no password")? });
+    let body = json!({ "user": "admin", "password": password.context("no password")? });
     let words = ["show", "certificate", "--pem"];
     let trusted = expect_cli(run, (side, &words), (true, "BEGIN CERTIFICATE"))?;
     std::fs::write(run.cluster.topology.directory.join("tandem.crt"), trusted)?;
     let mut log_in = || {
         run.check_invariants_until("a login", STEP_TIMEOUT, |run| {
-            let reply = curl(run, &format!("-f -d {login} {API_URL}/login")).ok()?;
+            let reply = curl(run, &format!("-f -d {body} {API_URL}/login")).ok()?;
             Some(string_field(&reply.parse().ok()?, "token"))
         })
     };
