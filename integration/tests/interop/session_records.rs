@@ -329,8 +329,10 @@ fn records_that_are_queued_at_a_restart_count_as_lost(sandbox: &Sandbox) -> Resu
             let file = pair
                 .member_dir(member)
                 .join("data/undelivered-records.json");
+            // The file follows the queue with a delay of up to a second.
             wait::until_true("the stored count", || {
-                Ok(std::fs::read_to_string(&file)?.contains("lines"))
+                let stored = std::fs::read_to_string(&file)?.parse()?;
+                Ok(u64_field(&stored, "syslog lines") >= queued)
             })?;
             pair.kill(member)?;
         } else {
