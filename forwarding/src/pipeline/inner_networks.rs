@@ -8,10 +8,10 @@ use session::ServiceRouting;
 use types::{FlowKey, Giid, Name};
 
 use super::decision::{ForwardingDecider, ServiceAndEgress};
-use crate::model::site_networks::is_internet_wide;
+use crate::model::site_networks::{is_internet_wide, prefix_containing};
 
 impl ForwardingDecider<'_> {
-    /// Whether a default service that follows the FIB or a tunnel would deliver the flow `key` to another inner network.
+    /// Whether an Internet service that follows the FIB or a tunnel would deliver the flow `key` to another inner network.
     /// The networks of the sender's own tenant are not separate.
     pub(super) fn enters_other_inner_network(
         self,
@@ -24,7 +24,7 @@ impl ForwardingDecider<'_> {
         };
         let (exit, tenant) = (egress.hop.interface, delivery.classification.tenant);
         let tenant_of_exit = || self.topology.by_giid(exit)?.plan.tenant.as_ref();
-        matched.prefix_len == 0
+        is_internet_wide(prefix_containing(key.dst.ip, matched.prefix_len))
             && (matches!(matched.route, ServiceRouting::Fib)
                 || self.is_tunnel(exit) && self.is_routed_through(key.dst.ip, exit))
             && self.is_inner_destination(tenant, exit, key.dst.ip)

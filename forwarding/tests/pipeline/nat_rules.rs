@@ -52,8 +52,12 @@ fn nat_pool_rules(prefix: &str, is_endpoint_independent: bool, tenants: &[&str])
 }
 
 fn bench_with_nat_rules(rules: NatRules) -> TestBench {
-    // Unlike a default service, this one also leads to the inner networks.
-    TestBench::with_rules(vec![public_service("192.0.0.0/2", Vec::new())], rules)
+    // Unlike an Internet service, these also lead to the inner networks.
+    let prefixes = ["192.0.0.0/8", "198.0.0.0/8", "203.0.0.0/8"];
+    TestBench::with_rules(
+        prefixes.map(|it| public_service(it, Vec::new())).into(),
+        rules,
+    )
 }
 
 fn frame_to_clients_public_ip() -> FrameBuilder {

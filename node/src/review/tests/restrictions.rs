@@ -350,3 +350,14 @@ fn subnet_of_a_disabled_port_follows_no_shorter_route() {
     assert_reaches(&with(""), flows, "always");
     assert_reaches(&with(&disabled), flows, "never");
 }
+
+#[test]
+fn service_for_all_global_addresses_opens_no_inner_network() {
+    let lines = "delete router pair service-route inside; delete service inside
+        service wide address 2000::/3; service wide access-policy guest
+        router pair service-route wide service-name wide; router pair service-route wide use-learned-routes true";
+    let flows = "tenant guest, source 2001:db8:30::10, destination 2001:db8:10::10";
+    assert_reaches(lines, flows, "never");
+    let allowed = format!("{lines};{}", rule(10, "tenant guest, action allow"));
+    assert_reaches(&allowed, flows, "always");
+}
