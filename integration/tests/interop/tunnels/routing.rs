@@ -388,7 +388,8 @@ router pair routing default-instance static-route 198.18.5.0/24 20 next-hop 203.
 
 fn tunnel_carries_the_traffic_of_a_lan_on_the_other_node(sandbox: &Sandbox) -> Result<()> {
     let (tunnel, peer) = wireguard_settings()?;
-    let more = "tenant vpn name vpn\nrouter pair tunnel branch uplink wan\nfirewall rule 10 ingress-interface branch\nfirewall rule 10 action allow\n";
+    let more = "tenant vpn name vpn\nrouter pair tunnel branch uplink wan\nfirewall rule 10 ingress-interface branch\nfirewall rule 10 action allow\n\
+                firewall rule 20 egress-interface branch\nfirewall rule 20 action allow\n";
     let settings = authority_config(&[DEFAULT_ROUTES, &tunnel, more].concat());
     let edit =
         |name: &str, text: &str| [text, if name == "site.conf" { &settings } else { "" }].concat();
