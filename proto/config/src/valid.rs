@@ -21,6 +21,7 @@ mod multicast;
 mod nat;
 mod peer;
 mod peer_keys;
+mod routed_block;
 mod router;
 mod router_advertisement;
 mod routing;

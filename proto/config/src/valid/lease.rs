@@ -57,7 +57,8 @@ impl StaticRoute {
 
 impl Valid {
     /// Returns a copy of the configuration in which the DHCP clients of `router` have their leased addresses, gateways,
-    /// routes, MTUs and resolvers. A lease that overlaps another subnet of its node is left out.
+    /// routes, MTUs and resolvers. A lease that overlaps another subnet of its node is left out, except for a PPPoE
+    /// address from a routed block.
     #[must_use]
     pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
         let mut valid = self.clone();
@@ -218,12 +219,13 @@ impl Router {
         learns_resolvers: bool,
     ) -> Vec<NodeInterface> {
         let (net, mut via) = (IpNet::V4(lease.address), Vec::new());
+        let may_overlap = self.may_use_address_of_routed_block(giid, lease.address.addr());
         for node in &mut self.nodes {
             let devices = node.device_interfaces.iter_mut();
             let interfaces: Vec<_> = devices.flat_map(|it| &mut it.network_interfaces).collect();
             let addresses = interfaces.iter().flat_map(|it| &it.addresses);
             let mut subnets = addresses.filter_map(|it| it.interface.subnet());
-            if subnets.any(|it| it.contains(&net) || net.contains(&it)) {
+            if !may_overlap && subnets.any(|it| it.contains(&net) || net.contains(&it)) {
                 continue;
             }
             let interfaces = interfaces.into_iter();

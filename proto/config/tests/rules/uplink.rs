@@ -129,6 +129,58 @@ fn provider_cannot_name_a_gateway_or_resolver_in_the_lan() {
     assert_eq!(router.upstream_dns_servers, [ip("198.51.100.53")]);
 }
 
+/// Whether the uplink uses the address `assigned` while the LAN has the further settings in `lan_lines`.
+fn uses_assigned_address(lan_lines: &[&str], assigned: &str) -> bool {
+    let site = lan_lines.iter().fold(pppoe_site(&[]), |site, line| {
+        site.with_line_on_both_nodes(&format!(
+            "device-interface lan network-interface lan {line}"
+        ))
+    });
+    let lease = LeasedAddress {
+        address: format!("{assigned}/32").parse().unwrap(),
+        ..LeasedAddress::default()
+    };
+    let mut leases = UplinkLeases::default();
+    leases.held_pppoe_addresses.insert(WAN_INTERFACE_ID, lease);
+    let valid = site.validate().unwrap().with_uplinks("pair", &leases);
+    let interfaces = valid.router("pair").unwrap().all_interfaces();
+    let mut uplinks = interfaces.filter(|it| it.giid == WAN_INTERFACE_ID);
+    uplinks.all(|it| {
+        it.addresses
+            .iter()
+            .any(|it| it.interface.ip == ip(assigned))
+    })
+}
+
+#[test]
+fn pppoe_address_may_be_from_a_routed_block() {
+    let block = ["address 198.51.100.6 prefix-length 29"];
+    for assigned in ["198.51.100.0", "198.51.100.1", "198.51.100.6"] {
+        assert!(uses_assigned_address(&block, assigned), "{assigned}");
+    }
+    assert!(!uses_assigned_address(&block, "198.51.100.7"));
+}
+
+#[test]
+fn provider_cannot_take_the_address_of_a_private_network_a_node_or_a_known_host() {
+    let lan = [
+        "address 192.168.1.1 prefix-length 24",
+        "address 100.64.0.1 prefix-length 24",
+        "address 192.0.2.1 host-service dhcp-server address-pool 192.0.2.100 end-address 192.0.2.199",
+    ];
+    for assigned in [
+        "192.168.1.1",
+        "192.168.1.10",
+        "100.64.0.10",
+        "192.0.2.2",
+        "192.0.2.3",
+        "192.0.2.150",
+    ] {
+        assert!(!uses_assigned_address(&lan, assigned), "{assigned}");
+    }
+    assert!(uses_assigned_address(&lan, "192.168.2.10"));
+}
+
 #[test]
 fn resolvers_outlast_their_pppoe_session() {
     let mut leases = UplinkLeases::default();
