@@ -9,6 +9,7 @@ mod interfaces;
 mod ipsec;
 mod nat;
 mod rules;
+mod sequence;
 mod unconverted;
 mod wireguard;
 mod xml;
@@ -80,5 +81,10 @@ impl<'a> Reader<'a> {
             self.site.notes.drop_node(entry, "it is disabled");
         }
         enabled
+    }
+
+    /// The enabled rules at `path`, in the order in which they apply.
+    fn enabled_rules(&mut self, path: &str) -> Vec<&'a Node> {
+        sequence::sort_rules(self.enabled_entries(path))
     }
 }

@@ -220,3 +220,73 @@ fn forward_that_bypasses_inbound_rules_meets_the_outbound_ones() {
         ],
     );
 }
+
+/// Asserts that the two `entries` reach the configuration in this order, whichever is first in the file.
+fn assert_sorted(section: &str, entries: [String; 2], expected: [&str; 2]) {
+    let [first, second] = entries;
+    for both in [format!("{first}{second}"), format!("{second}{first}")] {
+        let file = format!(
+            "<opnsense><interfaces>
+            <lan><enable>1</enable><if>igc0</if><ipaddr>192.0.2.1</ipaddr><subnet>24</subnet></lan>
+            <wan><enable>1</enable><if>igc1</if><ipaddr>203.0.113.1</ipaddr><subnet>24</subnet></wan>
+            </interfaces>{}</opnsense>",
+            section.replace("ENTRIES", &both)
+        );
+        let text = convert_opnsense(&file).unwrap().configuration;
+        let [one, other] = expected.map(|it| text.find(it).unwrap());
+        assert!(one < other, "{text}");
+    }
+}
+
+#[test]
+fn opnsense_forwards_apply_by_sequence_and_then_by_uuid() {
+    let forward = |uuid, sequence, host| {
+        format!(
+            "<rule uuid=\"{uuid}\"><sequence>{sequence}</sequence><interface>wan</interface><protocol>tcp</protocol>
+            <source><network>198.18.5.0/24</network></source><destination><network>wanip</network><port>443</port></destination>
+            <target>192.0.2.{host}</target></rule>"
+        )
+    };
+    for [first, second] in [
+        [("b", "90"), ("a", "100")],
+        [("a9", "1"), ("a10", "1")],
+        [("b", "900"), ("a", "")],
+    ] {
+        assert_sorted(
+            "<nat>ENTRIES</nat>",
+            [
+                forward(first.0, first.1, 20),
+                forward(second.0, second.1, 10),
+            ],
+            ["to-address 192.0.2.20", "to-address 192.0.2.10"],
+        );
+    }
+}
+
+#[test]
+fn opnsense_mappings_and_domain_servers_follow_their_sequence() {
+    let mapping = |sequence, host| {
+        format!(
+            "<rule><sequence>{sequence}</sequence><interface>wan</interface><source_net>192.0.2.{host}</source_net>
+            <external>203.0.113.{host}</external></rule>"
+        )
+    };
+    assert_sorted(
+        "<OPNsense><Firewall><Filter><onetoone>ENTRIES</onetoone></Filter></Firewall></OPNsense>",
+        [mapping(90, 20), mapping(100, 10)],
+        [
+            "bidirectional-nat 192.0.2.20",
+            "bidirectional-nat 192.0.2.10",
+        ],
+    );
+    let server = |sequence, host| {
+        format!(
+            "<domainoverrides><sequence>{sequence}</sequence><domain>office.example</domain><ip>192.0.2.{host}</ip></domainoverrides>"
+        )
+    };
+    assert_sorted(
+        "<dnsmasq><enable>1</enable>ENTRIES</dnsmasq>",
+        [server(9, 20), server(10, 10)],
+        ["server 192.0.2.20", "server 192.0.2.10"],
+    );
+}

@@ -101,7 +101,7 @@ class Pf(Firewall):
         return ip_address(self.expand(value(rule, "target"))[0]), shift
 
     def translate(self, flow, reflects_one_to_one):
-        for rule in self.root.findall("nat/rule"):
+        for rule in sorted(self.root.findall("nat/rule"), key=lambda it: float(value(it, "sequence") or "inf")):
             if self.matches(rule, flow.ingress, flow):
                 target, shift = self.target_of(rule)
                 return flow._replace(destination=target, destination_port=flow.destination_port + shift)

@@ -26,7 +26,9 @@ impl Reader<'_> {
             for node in self.enabled_entries(&format!("{section} {hosts}")) {
                 self.read_record(node);
             }
-            for node in self.enabled_entries(&format!("{section} {domains}")) {
+            let mut overrides = self.enabled_entries(&format!("{section} {domains}"));
+            overrides.sort_by_cached_key(|it| it.parse::<u32>("sequence"));
+            for node in overrides {
                 self.read_domain(node);
             }
             let mut filters = self

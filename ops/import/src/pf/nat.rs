@@ -16,16 +16,17 @@ use crate::statement::{Statement, placeholder};
 
 impl Reader<'_> {
     pub(super) fn read_nat(&mut self) {
-        for node in self.enabled_entries("nat rule") {
+        for node in self.enabled_rules("nat rule") {
             if self.read_forward(node).is_none() {
                 self.site.notes.drop_restrictions([node], "this entry is left out, because it is an exception, has no single target or shifts a port range");
             }
         }
         for path in [
             "nat onetoone|npt",
-            "OPNsense Firewall Filter onetoone|npt rule",
+            "OPNsense Firewall Filter onetoone rule",
+            "OPNsense Firewall Filter npt rule",
         ] {
-            for node in self.enabled_entries(path) {
+            for node in self.enabled_rules(path) {
                 if self.read_mapping(node).is_none() {
                     self.site.notes.drop_restrictions(
                         [node],
@@ -41,8 +42,7 @@ impl Reader<'_> {
                 .root
                 .value("OPNsense Firewall Filter general snat_mode"))
             .unwrap_or("automatic");
-        let mut manual = self.enabled_entries("OPNsense Firewall Filter snatrules rule");
-        manual.sort_by_cached_key(|it| it.parse::<u32>("sequence"));
+        let mut manual = self.enabled_rules("OPNsense Firewall Filter snatrules rule");
         manual.extend(self.enabled_entries("nat outbound rule"));
         for node in manual {
             if matches!(mode, "automatic" | "disabled") {

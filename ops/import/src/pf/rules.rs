@@ -53,8 +53,8 @@ impl Reader<'_> {
     pub(super) fn read_rules(&mut self) -> Result<(), ImportError> {
         let (mut inbound, mut outbound) = (Direction::default(), Direction::default());
         inbound.quick = self.automatic_rules();
-        let mut nodes = self.root.blocks("OPNsense Firewall Filter rules rule");
-        nodes.sort_by_cached_key(|it| it.parse::<u32>("sequence"));
+        let mut nodes =
+            super::sequence::sort_rules(self.root.blocks("OPNsense Firewall Filter rules rule"));
         nodes.extend(self.root.blocks("filter rule"));
         let mut combiner = Combiner::default();
         combiner.count(0, nodes.len())?;
