@@ -4,5 +4,6 @@ pub(crate) mod drill;
 pub(crate) mod link_checks;
 pub(crate) mod path_carriers;
 pub(crate) mod placement;
+pub(crate) mod standing;
 pub(crate) mod takeover;
 pub(crate) mod tracking;

@@ -50,6 +50,8 @@ pub(crate) struct DriverRequests {
     /// The pending release request: an index into [`RELEASE_REASONS`], or `NO_RELEASE_REQUESTED`.
     release: AtomicU8,
     expected_peer: AtomicU16,
+    serving_peer: AtomicU16,
+    pub(crate) has_had_traffic: AtomicBool,
     tracked_neighbors: ArcSwap<Vec<TrackedNeighborPlan>>,
     settings: ArcSwap<SettingsWithSockets>,
     expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
@@ -78,6 +80,8 @@ impl DriverRequests {
             other_groups_epoch: AtomicU64::new(0),
             release: AtomicU8::new(NO_RELEASE_REQUESTED),
             expected_peer: AtomicU16::new(encode_peer(plan.peer)),
+            serving_peer: AtomicU16::new(NO_PEER_SENTINEL),
+            has_had_traffic: AtomicBool::new(false),
             tracked_neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
             settings: ArcSwap::from_pointee(bound),
             expected_devices: ArcSwapOption::empty(),
@@ -113,6 +117,11 @@ impl DriverRequests {
 
     pub(crate) fn expected_peer(&self) -> Option<NodeId> {
         let number = self.expected_peer.load(Ordering::Acquire);
+        u8::try_from(number).ok().map(NodeId)
+    }
+
+    pub(crate) fn take_serving_peer(&self) -> Option<NodeId> {
+        let number = self.serving_peer.swap(NO_PEER_SENTINEL, Ordering::AcqRel);
         u8::try_from(number).ok().map(NodeId)
     }
 
@@ -181,6 +190,18 @@ impl VrrpGroupHandle {
         if self.requests.expected_peer.swap(number, Ordering::AcqRel) != number {
             self.wake();
         }
+    }
+
+    /// Reports that the cluster connection shows `peer` in the active role. An unproven node leaves the role to it.
+    pub fn report_serving_peer(&self, peer: NodeId) {
+        let number = encode_peer(Some(peer));
+        self.requests.serving_peer.store(number, Ordering::Release);
+        self.wake();
+    }
+
+    /// Reports that the group's interfaces have accepted packets in the last second, which improves the node's standing.
+    pub fn report_second_with_traffic(&self) {
+        self.set_flag_and_wake(&self.requests.has_had_traffic);
     }
 
     /// Reports the cluster version. From version 18, the nodes sign advertisements and conflict probes.

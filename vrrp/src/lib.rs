@@ -26,6 +26,7 @@ mod carrier;
 mod driver;
 mod filter;
 mod ha_links;
+mod line_probe;
 mod link_checks;
 mod liveness;
 mod member;
@@ -56,6 +57,6 @@ pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
     CONFIG_CHANGE_GRACE_PERIOD, DualActive, Family, GroupState,
     MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, NeighborPenaltyInput, NeighborReachability,
-    NeighborTracker, Priority, PriorityPenalty, StateName, TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE,
-    TransitionCause,
+    NeighborTracker, Priority, PriorityPenalty, Standing, StateName,
+    TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE, TransitionCause,
 };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use types::{ConflictProbe, Instant, MacAddr, VlanId};
 use vrrp_machine::admission::AdvertFilter;
 use vrrp_machine::{
-    Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, TransitionCause,
+    Advert, AdvertInterval, Family, MemberId, Priority, RouterState, StateName, TransitionCause,
     VirtualRouter,
 };
 use wire::vrrp::{ChecksumForm, Header};
@@ -16,6 +16,7 @@ use wire::{build, probe};
 use crate::announce::Announcer;
 use crate::bound_member::MemberWithSockets;
 use crate::frame::{FrameCodec, Invalid};
+use crate::line_probe;
 use crate::liveness::{LivenessProber, ProbeResults};
 use crate::plan::MemberPlan;
 use crate::signer::Signer;
@@ -156,15 +157,23 @@ impl Member {
         signer: Option<&mut Signer>,
         now: Instant,
     ) {
-        if let (Some(device), Some(address)) =
-            (self.plan.resolved_device, self.plan.probe_address())
-        {
-            match signer {
-                Some(it) => it.write_probe(&mut self.frame, device.mac, (address, probe), now),
-                None => probe::write(&mut self.frame, device.mac, address, probe),
-            }
-            self.send_buffered_frame();
+        let Some(device) = self.plan.resolved_device else {
+            return;
+        };
+        let virtual_address = self.plan.probe_address();
+        let is_ipv4 = self.plan.addresses.family() == Family::V4;
+        let Some(address) = virtual_address.or(is_ipv4.then_some(line_probe::ADDRESS)) else {
+            return;
+        };
+        match signer {
+            Some(it) => it.write_probe(&mut self.frame, device.mac, (address, probe), now),
+            None => probe::write(&mut self.frame, device.mac, address, probe),
         }
+        if virtual_address.is_none() {
+            // The provider must see only the shared MAC address.
+            line_probe::wrap(&mut self.frame, self.plan.mac.unwrap_or(device.mac));
+        }
+        self.send_buffered_frame();
     }
 
     /// Records the sender of an advertisement that takes part in the election.

@@ -103,6 +103,7 @@ impl GroupPlan {
                 count: member.addresses.len(),
             });
         }
+        let mut listed = members.clone().filter_map(|it| it.other_routers.as_ref());
         let members = members.map(|it| vrrp_machine::MemberPlan {
             vrid: it.vrid,
             family: it.addresses.family(),
@@ -113,6 +114,7 @@ impl GroupPlan {
             priority: Priority::from_config(settings.priority).map_err(StartError::Priority)?,
             preempt_mode: settings.preempt,
             uptime_tiebreaker: settings.uptime_tiebreaker,
+            has_other_router: listed.any(|it| !it.is_empty()),
             boot,
             interval: AdvertInterval::from_duration(settings.advert_interval)
                 .map_err(StartError::Interval)?,

@@ -11,7 +11,7 @@ use types::{
 };
 use vrrp_machine::group::links_down;
 use vrrp_machine::{
-    AdvertInterval, DualActive, Family, GroupState, NeighborReachability, StateName,
+    AdvertInterval, DualActive, Family, GroupState, NeighborReachability, Standing, StateName,
 };
 
 use crate::announce::AnnouncementCounts;
@@ -61,6 +61,8 @@ pub struct GroupStatus {
     pub node: NodeId,
     /// The group's state on this node.
     pub state: GroupState,
+    /// How certain this node is that it has not missed another Active router.
+    pub standing: Standing,
     /// Whether this node is simulating its failure; see
     /// [`VrrpGroupHandle::simulate_node_failure`](crate::VrrpGroupHandle::simulate_node_failure).
     pub is_simulating_failure: bool,
@@ -193,7 +195,7 @@ impl GroupStatus {
         };
         let neighbor = |it: &NeighborStatus| (it.address, it.reachability, it.is_bfd_unestablished);
         let link = |it: &LinkStatus| (it.up, it.is_bidirectional);
-        self.state == other.state
+        (&self.state, self.standing) == (&other.state, other.standing)
             && group(self) == group(other)
             && self.link_checks == other.link_checks
             && is_equal_by(&self.members, &other.members, member)

@@ -16,9 +16,10 @@ pub(crate) const CASES: &[Case] = &[case!(ha_actors_of_a_settled_pair_do_not_pol
 
 /// The name of each HA actor, with the maximum number of events that it may handle per second. Seconds are counted by
 /// the events of the `session-audit` actor, which runs once a second.
-const MAX_ACTOR_EVENTS_PER_SECOND: [(&str, u64); 11] = [
+const MAX_ACTOR_EVENTS_PER_SECOND: [(&str, u64); 12] = [
     ("takeover", 0),
     ("role-recorder", 0),
+    ("standing", 0),
     ("confirmation", 0),
     ("invitations", 0),
     ("devices", 2),

@@ -8,6 +8,7 @@ use types::Instant;
 use super::SharedHandles;
 use crate::process::inputs::WatchedInputs;
 use crate::records::role_events::RoleEventLog;
+use crate::redundancy::standing::StandingObserver;
 use crate::redundancy::takeover::{FirstForwardedPacketTime, RoleEventHandler};
 use crate::replication::latency::TraceEvent;
 use crate::replication::nat_port_blocks::PortBlockClaimer;
@@ -31,6 +32,21 @@ pub(super) fn start(
     let started =
         groups.map(|(role, events)| start_redundancy_group_tasks(parts, role, events, subsystem));
     let (first_forward_time_senders, timelines) = started.unzip();
+    for group in parts.roles.iter() {
+        let observer = StandingObserver {
+            site: parts.identity.clone(),
+            group: group.clone(),
+            clock: parts.clock,
+            cluster: parts.cluster.clone(),
+            data_plane: parts.data_plane.clone(),
+            inputs: WatchedInputs::default()
+                .with(parts.roles.subscribe_to_changes())
+                .with(parts.cluster.control.watch_committed_state()),
+            accepted_packets: 0,
+            sample_at: None,
+        };
+        subsystem.spawn_actor("standing", parts.clock, observer);
+    }
     let publisher = SessionPublisher {
         data_plane_events: packets,
         cluster: parts.cluster.clone(),
@@ -86,6 +102,7 @@ fn start_redundancy_group_tasks(
     let recorder = RoleChangeRecorder {
         node: parts.data_plane_process_params.node,
         group: group.name.clone(),
+        vrrp_handle: group.vrrp_handle.clone(),
         control: control.clone(),
         clock: parts.clock,
         active_epoch: active_epoch.clone(),
@@ -93,6 +110,7 @@ fn start_redundancy_group_tasks(
         inputs: WatchedInputs::default()
             .with(active_epoch.clone())
             .with(timeline.clone())
+            .with(parts.roles.subscribe_to_changes())
             .with(control.watch_committed_state()),
         uncommitted_epoch_and_retry_at: None,
         history_retry_at: None,

@@ -44,6 +44,10 @@ impl Priority {
     /// The minimum priority of a router with all links up. Even in maintenance, or with all tracked neighbours lost, it
     /// outranks a router with a link down.
     pub const MIN_WITH_ALL_LINKS_UP: Self = Self(2);
+    /// Advertised by a node that has heard no other router since its start, and has had no traffic.
+    pub const UNPROVEN: Self = Self(3);
+    /// Advertised by a node that has heard no other router since its start, in its first minute with traffic.
+    pub const SERVING_ALONE: Self = Self(4);
     /// The priority of the address owner: the router whose own interface has the virtual address.
     pub const ADDRESS_OWNER: Self = Self(255);
 

@@ -12,8 +12,8 @@
 //!
 //! - Members with a link become Active together. One member that still receives advertisements keeps the group Backup,
 //!   so a partition of the LAN alone does not create two gateways.
-//! - Each takeover has an [`Epoch`]. Within the pair the node with more links wins, then the higher epoch. Priority and
-//!   address decide only against routers without an epoch.
+//! - Each takeover has an [`Epoch`]. Within the pair the better [`Standing`] wins, then the node with more links, then
+//!   the higher epoch. Priority and address decide only against routers without an epoch.
 //! - Heartbeats on the HA links speed up failure detection, and block a takeover while the peer reports Active. Their
 //!   absence alone does not trigger one.
 
@@ -30,6 +30,7 @@ mod peer;
 mod probing;
 mod reconfigure;
 mod simulated_failure;
+mod standing;
 
 use core::time::Duration;
 
@@ -43,6 +44,7 @@ pub use self::event::{Event, GroupPlan, HeartbeatState, InvalidGroup, MemberId, 
 pub use self::probing::TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE;
 pub use self::reconfigure::{CONFIG_CHANGE_GRACE_PERIOD, KeptOrAddedMember};
 pub use self::simulated_failure::MAX_SIMULATED_FAILURE_ADVERT_INTERVALS;
+pub use self::standing::Standing;
 
 use self::backup::BackupState;
 use self::dual_active::DualActiveState;
@@ -91,6 +93,7 @@ pub struct Group {
     conflict: DualActiveState,
     probing: ConflictProbeSchedule,
     priority_state: PriorityState,
+    evidence: standing::Evidence,
     /// Set while this node simulates its own failure for a drill (a failover test).
     simulated_failure: Option<SimulatedFailure>,
     /// Whether link failures are injected for a drill; see [`Event::InjectedFault`].
@@ -123,6 +126,7 @@ impl Group {
             conflict: DualActiveState::default(),
             probing: ConflictProbeSchedule::default(),
             priority_state: PriorityState::new(plan.priority),
+            evidence: standing::Evidence::default(),
             simulated_failure: None,
             is_fault_injected: false,
             highest_epoch: plan.initial_epoch,
@@ -198,7 +202,7 @@ impl Group {
             state,
             epoch,
             priority: self.plan.priority,
-            lost: self.total_penalty(),
+            lost: self.reported_penalty(),
             parting,
             hears_us: receives_peer,
             boot: self.plan.boot,
@@ -260,18 +264,22 @@ impl Group {
                 self.other_groups_epoch = self.other_groups_epoch.max(epoch);
                 Vec::new()
             }
+            Event::PeerOnLink(member) => {
+                self.confirm_link(member);
+                Vec::new()
+            }
+            Event::PeerServes(peer) => self.on_peer_serves(peer, now),
+            Event::SecondWithTraffic => {
+                self.count_second_with_traffic();
+                Vec::new()
+            }
             Event::PlayDead => self.start_simulated_failure(now),
             Event::InjectedFault(begins) => {
                 self.is_fault_injected = begins;
                 Vec::new()
             }
             Event::Recall => self.request_active_role_back(),
-            Event::Release(reason) => {
-                // A peer without heartbeats may be dead, so wait less before taking the role back.
-                let has_peer = self.peer.current_heartbeat().is_some();
-                let hold = self.active_down_interval() * if has_peer { 3 } else { 1 };
-                self.hand_over_active_role(TransitionCause::Release(reason), now + hold, now)
-            }
+            Event::Release(reason) => self.on_release_request(reason, now),
             Event::Tracked(penalty) => self.update_penalties(|it| it.penalty = penalty),
             Event::Maintenance(begins) => self.update_penalties(|it| it.in_maintenance = begins),
             Event::Late(lateness) => {
@@ -324,6 +332,10 @@ impl Group {
             return Vec::new();
         }
         self.record_advert_or_heartbeat();
+        self.evidence.has_heard_router |= !self.is_active();
+        if self.peer.is_advert_source(advert.source) {
+            self.confirm_link(member);
+        }
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.on_advert_as_backup(member, advert, now),

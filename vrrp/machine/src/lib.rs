@@ -27,7 +27,7 @@ pub use advert::{Advert, Family, Priority, ReservedPriorityError};
 pub use group::{
     Action, CONFIG_CHANGE_GRACE_PERIOD, DetectionSource, DualActive, Event, Group, GroupPlan,
     GroupReport, GroupState, HeartbeatState, InvalidGroup, KeptOrAddedMember,
-    MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, MemberPlan, StateName,
+    MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, MemberPlan, Standing, StateName,
     TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE, Transition, TransitionCause,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};

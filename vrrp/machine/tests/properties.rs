@@ -219,6 +219,7 @@ fn started_group(preempt_mode: bool) -> Group {
     };
     let mut group = Group::new(GroupPlan {
         uptime_tiebreaker: false,
+        has_other_router: false,
         boot: 1,
         node: LOCAL_NODE,
         priority: Priority::from_config(100).unwrap(),

@@ -8,9 +8,10 @@ use std::sync::atomic::Ordering;
 
 use types::Instant;
 use vrrp_machine::admission::Sender;
-use vrrp_machine::{Advert, Event as MachineEvent, fast_detection};
+use vrrp_machine::{Advert, Event as MachineEvent, MemberId, Standing, fast_detection};
 
 use super::{Driver, MAX_READS_PER_SOCKET};
+use crate::line_probe;
 use crate::member::{AdvertReadResult, Member};
 
 impl Driver {
@@ -112,6 +113,18 @@ impl Driver {
         }
         self.dispatch_to_fast_detector(fast_detection::Event::OtherMessage, now);
         self.dispatch(MachineEvent::Heard { member, advert }, now);
+    }
+
+    /// Handles the frame that a [`line_probe`] encloses. It only keeps a starting node from the role, because such a link
+    /// cannot show which of two established nodes reaches the hosts.
+    pub(super) fn on_line_probe(&mut self, member: MemberId, frame: &[u8], now: Instant) {
+        if let Some((probe, is_signed)) = self.signer.parse_probe(frame, line_probe::ADDRESS, now)
+            && (is_signed || !self.requires_signatures(now))
+            && (self.group.is_newcomer()
+                || Standing::decode(probe.links_down.into()).0 < Standing::Established)
+        {
+            self.dispatch(MachineEvent::Probed { member, probe }, now);
+        }
     }
 
     pub(super) fn read_conflict_probes(&mut self, now: Instant) {

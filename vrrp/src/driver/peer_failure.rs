@@ -17,6 +17,7 @@ use vrrp_machine::fast_detection::{self, Evidence, FastDetector};
 use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
+use crate::line_probe;
 use crate::liveness::{
     FAILURE_CONFIRM_PROBE_INTERVAL, LivenessPathState, PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE,
     ProbeResults,
@@ -43,11 +44,14 @@ impl Driver {
         let mut has_replied = false;
         // The virtual routers of a device receive the same frames, and the first one answers the tests among them.
         let mut last_device = None;
+        let (mut with_hello, mut line_probes) = (Vec::new(), Vec::new());
         for member in &mut self.members {
             let index = member.plan.resolved_device.map(|it| it.index);
             let is_first_of_device = std::mem::replace(&mut last_device, index) != index;
             let mut hellos = Vec::new();
             let other = |frame: &[u8]| {
+                line_probes
+                    .extend(line_probe::enclosed_probe(frame).map(|it| (member.id, it.to_vec())));
                 let hello = self.link_checks.parse_hello(frame);
                 hellos.extend(hello.map(|it| (it, frame.len())));
             };
@@ -56,6 +60,7 @@ impl Driver {
                 member
                     .liveness_prober
                     .receive(plan, own, asked, is_realtime, buffer, other);
+            with_hello.extend(hellos.first().map(|_| member.id));
             for (hello, length) in hellos {
                 if hello.1.test.is_none() {
                     self.link_checks.on_hello(member, is_active, hello);
@@ -63,6 +68,12 @@ impl Driver {
                     self.link_checks.on_test(member, &hello, length);
                 }
             }
+        }
+        for (member, frame) in line_probes {
+            self.on_line_probe(member, &frame, now);
+        }
+        for member in with_hello {
+            self.dispatch(MachineEvent::PeerOnLink(member), now);
         }
         if has_replied {
             self.dispatch_to_fast_detector(fast_detection::Event::ProbeReply, now);

@@ -52,6 +52,12 @@ impl Driver {
             self.is_paired = !self.is_paired;
             self.dispatch(MachineEvent::Paired(self.is_paired), now);
         }
+        if let Some(peer) = self.requests.take_serving_peer() {
+            self.dispatch(MachineEvent::PeerServes(peer), now);
+        }
+        if take(&self.requests.has_had_traffic) {
+            self.dispatch(MachineEvent::SecondWithTraffic, now);
+        }
         self.apply_neighbor_config(now);
         self.apply_changed_settings(now);
     }

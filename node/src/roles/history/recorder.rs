@@ -10,6 +10,7 @@ use raft_state::{ControlCommand, ControlOutcome, RoleChange, RoleChanges, Takeov
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Epoch, Instant, Name, NodeId};
+use vrrp::{Standing, VrrpGroupHandle};
 
 use crate::process::format::micros;
 use crate::process::inputs::{InputChanged, WatchedInputs};
@@ -22,6 +23,7 @@ const HISTORY_COMMIT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct RoleChangeRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
+    pub(crate) vrrp_handle: VrrpGroupHandle,
     pub(crate) control: ControlGroupHandle,
     pub(crate) clock: Clock,
     /// The epoch in which this node is active; `None` on standby.
@@ -68,7 +70,10 @@ impl RoleChangeRecorder {
             .state()
             .active_role(&self.group)
             .map(|it| it.epoch);
-        let Some(epoch) = self.active_epoch.get().filter(|it| Some(*it) > recorded) else {
+        // The record would make a serving peer step down for a node whose ports may be blocked.
+        let is_proven = self.vrrp_handle.status().standing > Standing::Unproven;
+        let epoch = self.active_epoch.get().filter(|_| is_proven);
+        let Some(epoch) = epoch.filter(|it| Some(*it) > recorded) else {
             self.uncommitted_epoch_and_retry_at = None;
             return;
         };

@@ -8,7 +8,7 @@ use super::action::{Action, DetectionSource, DualActive, GroupReport, StateName,
 use super::backup::BackupState;
 use super::dual_active::PeerMessage;
 use super::event::{HeartbeatState, MemberId};
-use super::{Group, Role};
+use super::{Group, Role, Standing};
 use crate::advert::{Advert, Priority};
 use crate::election::{self, ElectionResult};
 use crate::router::{RouterEvent, RouterState};
@@ -20,6 +20,16 @@ impl Group {
         advert: Advert,
         now: Instant,
     ) -> Vec<Action> {
+        if self.standing() < Standing::Established && advert.priority > self.priority_limit() {
+            // Step down silently: any further frame would take the virtual MAC addresses from the serving router.
+            let cause = match self.peer.node() {
+                Some(node) if self.peer.is_advert_source(advert.source) => {
+                    TransitionCause::BetterPeer(node)
+                }
+                Some(_) | None => TransitionCause::BetterRouter(advert.source),
+            };
+            return self.yield_to_active_peer(cause, DetectionSource::Advertisement, now);
+        }
         // The peer may still advertise a new member in another group, from an address that this group has not learned.
         if self.peer.has_two_way_heartbeats()
             && self
@@ -133,18 +143,18 @@ impl Group {
         }
     }
 
-    /// Compares two Active nodes by links and uptime, whatever their epochs are; `Less` means that this node wins.
+    /// Compares two Active nodes by standing, links and uptime, whatever their epochs are; `Less` means that this node wins.
     ///
     /// Uptime alone never makes a node step down: the older node claims a higher epoch, and the other yields to that.
     /// So exactly one stays Active even if only one has the tie-breaker enabled, and whatever their clocks show,
     /// because both compare the same two start times.
     fn compare_links_and_uptime(&self, claim: &HeartbeatState) -> Ordering {
-        let is_tie = (self.plan.priority, self.total_penalty()) == (claim.priority, claim.lost);
+        let is_tie = (self.plan.priority, self.reported_penalty()) == (claim.priority, claim.lost);
         let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
         if is_tie && is_senior && !self.is_simulating_failure() {
             Ordering::Less
         } else {
-            self.links_down().cmp(&claim.links_down())
+            self.reported_links_down().cmp(&claim.reported_links_down())
         }
     }
 
@@ -230,14 +240,26 @@ impl Group {
 
     /// Builds the report that both nodes were Active. Returns `None` if contact with the peer was never lost, as when
     /// the peer preempts. Also returns `None` if this process was stalled, and learns in the same instant that it lost
-    /// contact and that the peer took over.
+    /// contact and that the peer took over, or if it has had no traffic since its start.
     fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
-        let since = self.peer.out_of_contact_since.filter(|it| *it < now)?;
+        let since = self.peer.out_of_contact_since;
+        let since = since.filter(|it| *it < now && self.standing() > Standing::Unproven)?;
         Some(Action::Report(GroupReport::DualActive(DualActive {
             found_by,
             at_most: now - since,
             ended_at: now,
         })))
+    }
+
+    pub(super) fn on_release_request(
+        &mut self,
+        reason: SwitchoverReason,
+        now: Instant,
+    ) -> Vec<Action> {
+        // A peer without heartbeats may be dead, so wait less before taking the role back.
+        let has_peer = self.peer.current_heartbeat().is_some();
+        let hold = self.active_down_interval() * if has_peer { 3 } else { 1 };
+        self.hand_over_active_role(TransitionCause::Release(reason), now + hold, now)
     }
 
     /// Releases the active role in a planned switchover. This node keeps forwarding until another one takes over, and

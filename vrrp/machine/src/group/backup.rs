@@ -234,7 +234,9 @@ impl Group {
         // No grace period is needed if the peer has reported stepping down.
         let has_stepped_down = matches!(backup.evidence, ActiveDownEvidence::SteppedDown(_));
         let grace = backup.grace_until.filter(|_| !has_stepped_down);
-        let due = down_at.max(backup.hold_until);
+        let due = down_at
+            .max(backup.hold_until)
+            .max(self.newcomer_held_until());
         let due = due.max(grace.unwrap_or(Instant::START));
         Some(due + self.extra_takeover_delay(backup))
     }
@@ -264,7 +266,8 @@ impl Group {
     /// tracked neighbours steps down by itself.
     fn peer_heartbeat_blocking_takeover(&self) -> Option<HeartbeatState> {
         self.peer.current_heartbeat().filter(|claim| {
-            let preempts = self.may_preempt_now() && self.effective_priority() > claim.priority;
+            let preempts =
+                self.priority_state.may_preempt && self.effective_priority() > claim.priority;
             claim.state == PeerState::Active && !preempts
         })
     }

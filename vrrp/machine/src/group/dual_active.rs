@@ -17,7 +17,7 @@ use types::{ConflictProbe, Epoch, Instant, NodeId};
 
 use super::action::{Action, DetectionSource, TransitionCause};
 use super::event::MemberId;
-use super::{Group, Role};
+use super::{Group, Role, Standing};
 use crate::advert::Priority;
 use crate::election::{self, ElectionResult};
 
@@ -57,6 +57,13 @@ impl ConflictRound {
     /// The peer's probe, if it acknowledges a probe of this node.
     fn peer_probe_if_it_acks_ours(&self) -> Option<ConflictProbe> {
         self.probe.filter(|theirs| theirs.hears_us)
+    }
+
+    /// The peer's probe, if it decides the conflict. A worse standing needs no acknowledgement, because that node steps
+    /// down on any message.
+    fn deciding_probe(&self, ours: Standing) -> Option<ConflictProbe> {
+        self.probe
+            .filter(|it| it.hears_us || Standing::decode(it.links_down.into()).0 < ours)
     }
 }
 
@@ -125,7 +132,7 @@ impl Group {
         }
     }
 
-    /// Claims a new epoch after this node has won a dual-active conflict by having more links up, if the loser's epoch
+    /// Claims a new epoch after this node has won a dual-active conflict by standing or links, if the loser's epoch
     /// is higher. Otherwise the records written under the loser's epoch would take precedence.
     fn raise_epoch_above_losing_peer(
         &mut self,
@@ -134,7 +141,8 @@ impl Group {
     ) -> Vec<Action> {
         match self.role {
             Role::Active { epoch }
-                if self.highest_epoch > epoch && round.peer_probe_if_it_acks_ours().is_some() =>
+                if self.highest_epoch > epoch
+                    && round.deciding_probe(self.standing()).is_some() =>
             {
                 self.probing.schedule_reply(false, now);
                 self.raise_epoch(epoch)
@@ -212,21 +220,25 @@ impl Group {
         round: &ConflictRound,
     ) -> Option<(ElectionResult, TransitionCause)> {
         if let (Role::Active { epoch }, Some(theirs)) =
-            (self.role, round.peer_probe_if_it_acks_ours())
+            (self.role, round.deciding_probe(self.standing()))
         {
             let sender = theirs.sender()?;
             let lead = theirs.epochs_ahead_of(epoch);
             let claimed = lead.map_or(Epoch::NONE, |lead| {
                 Epoch::new(epoch.takeover_count() + lead, sender)
             });
-            return Some(match self.links_down().cmp(&theirs.links_down.into()) {
-                Ordering::Less => (ElectionResult::Stay, TransitionCause::BetterPeer(sender)),
-                Ordering::Greater => (ElectionResult::Yield, TransitionCause::BetterPeer(sender)),
-                Ordering::Equal => (
-                    election::elect_by_epoch(epoch, claimed),
-                    TransitionCause::HigherEpoch(claimed),
-                ),
-            });
+            return Some(
+                match self.reported_links_down().cmp(&theirs.links_down.into()) {
+                    Ordering::Less => (ElectionResult::Stay, TransitionCause::BetterPeer(sender)),
+                    Ordering::Greater => {
+                        (ElectionResult::Yield, TransitionCause::BetterPeer(sender))
+                    }
+                    Ordering::Equal => (
+                        election::elect_by_epoch(epoch, claimed),
+                        TransitionCause::HigherEpoch(claimed),
+                    ),
+                },
+            );
         }
         let theirs = round.advert?;
         let cause = TransitionCause::BetterPeer(theirs.1);
@@ -236,11 +248,11 @@ impl Group {
     /// Decides a dual-active conflict by priority and node ID. Link counts take precedence if the peer's heartbeats
     /// arrive, even if only in that direction.
     fn decide_by_priority(&self, theirs: (Priority, NodeId)) -> ElectionResult {
-        let links_down = self.links_down();
+        let links_down = self.reported_links_down();
         let peer_links_down = self
             .peer
             .current_heartbeat()
-            .map(|claim| claim.links_down());
+            .map(|claim| claim.reported_links_down());
         match peer_links_down.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
             Ordering::Less => ElectionResult::Stay,
             // The priorities already include the penalties for links that are down.

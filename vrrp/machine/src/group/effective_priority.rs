@@ -15,7 +15,8 @@ use types::{Instant, NodeId};
 use super::action::Action;
 use super::event::HeartbeatState;
 use super::peer::HeartbeatStatus;
-use super::{Group, Role};
+use super::standing::MAX_REPORTED_LINKS_DOWN;
+use super::{Group, Role, Standing};
 use crate::advert::Priority;
 use crate::tracking::{PriorityPenalty, tracking_interval};
 
@@ -30,7 +31,7 @@ const MAX_TRACKING_PENALTY: u16 = LINK_DOWN_PENALTY - 1;
 
 /// Extracts the number of virtual routers whose link is down from `lost`, the total priority penalty in a heartbeat.
 pub const fn links_down(lost: u16) -> u16 {
-    lost / LINK_DOWN_PENALTY
+    Standing::decode(lost / LINK_DOWN_PENALTY).1
 }
 
 /// A node's tracking penalties and the resulting effective priority.
@@ -42,6 +43,8 @@ pub(super) struct PriorityState {
     lost_since: Option<Instant>,
     /// The effective priority, as used in advertisements and elections.
     pub(super) priority: Priority,
+    /// Whether a higher priority currently takes the role from a working router.
+    pub(super) may_preempt: bool,
 }
 
 impl PriorityState {
@@ -51,6 +54,7 @@ impl PriorityState {
             in_maintenance: false,
             lost_since: None,
             priority,
+            may_preempt: false,
         }
     }
 
@@ -87,6 +91,16 @@ impl HeartbeatState {
     pub const fn links_down(&self) -> u16 {
         links_down(self.lost)
     }
+
+    /// The sender's priority penalty, without the part that encodes its standing.
+    pub const fn penalty(&self) -> u16 {
+        self.links_down() * LINK_DOWN_PENALTY + self.lost % LINK_DOWN_PENALTY
+    }
+
+    /// The link count as sent, which orders Active nodes by standing first.
+    pub(super) const fn reported_links_down(&self) -> u16 {
+        self.lost / LINK_DOWN_PENALTY
+    }
 }
 
 impl Group {
@@ -110,10 +124,10 @@ impl Group {
         // Limit the count to what a heartbeat can encode.
         u16::try_from(down.count())
             .unwrap_or(u16::MAX)
-            .min(links_down(u16::MAX))
+            .min(MAX_REPORTED_LINKS_DOWN)
     }
 
-    /// The total penalty that heartbeats report: [`LINK_DOWN_PENALTY`] for each virtual router whose link is down, plus
+    /// The total penalty: [`LINK_DOWN_PENALTY`] for each virtual router whose link is down, plus
     /// the weights of lost tracked neighbours. A standby also counts neighbours that have recently missed a probe.
     pub fn total_penalty(&self) -> u16 {
         let PriorityPenalty { lost, doubtful, .. } = self.priority_state.penalty();
@@ -124,6 +138,11 @@ impl Group {
         // Cap the neighbour penalty, so that it never reads as a link that is down.
         let links = self.links_down().saturating_mul(LINK_DOWN_PENALTY);
         links.saturating_add(neighbors.min(MAX_TRACKING_PENALTY))
+    }
+
+    /// The penalty in heartbeats, which includes the standing of an Active node.
+    pub(super) fn reported_penalty(&self) -> u16 {
+        self.reported_links_down() * LINK_DOWN_PENALTY + self.total_penalty() % LINK_DOWN_PENALTY
     }
 
     /// Applies `change` to the penalties. If the total changes, a heartbeat is sent at once, before any advertisement
@@ -169,12 +188,16 @@ impl Group {
         let links = self.links_down().saturating_mul(LINK_DOWN_PENALTY);
         let penalty = links.saturating_add(counts);
         let left = self.plan.priority.with_penalty(penalty);
+        let left = left.min(self.priority_limit());
         self.priority_state.priority = if links == 0 {
             left.max(Priority::MIN_WITH_ALL_LINKS_UP.min(self.plan.priority))
         } else {
             left
         };
-        let preempts = self.may_preempt_now();
+        let preempts = self.plan.preempt_mode
+            && !self.is_config_change_recent()
+            && !self.may_have_blocked_link(now);
+        self.priority_state.may_preempt = preempts;
         for member in &mut self.members {
             member.router.set_preempt_mode(preempts);
             member.router.set_priority(self.priority_state.priority);

@@ -45,6 +45,8 @@ pub struct GroupPlan {
     pub preempt_mode: bool,
     /// Whether the node with the longer uptime wins when two Active nodes have equal priority.
     pub uptime_tiebreaker: bool,
+    /// Whether the configuration names a router outside the pair that has the same virtual addresses.
+    pub has_other_router: bool,
     /// When this process started, in nanoseconds of Unix time.
     pub boot: u64,
     /// `Advertisement_Interval` of every member.
@@ -110,7 +112,8 @@ pub struct HeartbeatState {
     /// The sender's configured priority, without penalties.
     pub priority: Priority,
     /// The sender's total priority penalty: the weights of its lost tracked neighbours, plus
-    /// [`LINK_DOWN_PENALTY`](super::LINK_DOWN_PENALTY) for each link that is down.
+    /// [`LINK_DOWN_PENALTY`](super::LINK_DOWN_PENALTY) for each link that is down. The link count of an Active sender
+    /// also encodes its [`Standing`](super::Standing).
     pub lost: u16,
     /// Why the sender released the active role, if it has not been Active since.
     pub parting: Option<SwitchoverReason>,
@@ -166,6 +169,12 @@ pub enum Event {
     /// Another redundancy group of the router has reached this epoch. The role does not change, but the next claim will
     /// be higher, so that epochs order events across all groups.
     OtherGroupsEpoch(Epoch),
+    /// A link hello of the peer has arrived on a member's device.
+    PeerOnLink(MemberId),
+    /// The cluster connection shows that this peer has the active role.
+    PeerServes(NodeId),
+    /// The group's interfaces have accepted packets in the last second.
+    SecondWithTraffic,
     /// Simulate a node failure for a drill (a failover test), so that the peer takes over.
     PlayDead,
     /// Starts (`true`) or ends fault injection: links reported down meanwhile are down only for a drill, and still

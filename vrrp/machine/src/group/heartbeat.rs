@@ -24,6 +24,7 @@ impl Group {
         let was_silent = self.peer.current_heartbeat().is_none();
         self.peer.heartbeat_status = HeartbeatStatus::Receiving(claim);
         self.record_advert_or_heartbeat();
+        self.evidence.has_heard_router |= !self.is_active() || claim.state != PeerState::Active;
         if claim.state == PeerState::Active {
             self.active_last_seen_at = Some(now);
         }

@@ -10,6 +10,7 @@ use super::action::{Action, StateName, TransitionCause};
 use super::backup::BackupState;
 use super::event::MemberId;
 use super::member::Member;
+use super::standing::MAX_PORT_BLOCKING_TIME;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
@@ -21,6 +22,7 @@ impl Group {
         };
         member.link_up = true;
         member.last_advert = None;
+        member.may_be_blocked_until = now + MAX_PORT_BLOCKING_TIME;
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {

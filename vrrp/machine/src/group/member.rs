@@ -26,6 +26,8 @@ pub(super) struct Member {
     pub(super) last_advert: Option<LastAdvert>,
     /// Until when the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
     pub(super) takeover_blocked_until: Option<Instant>,
+    /// Until when the switch port may be blocked, because the link is new and the peer has not been heard on it.
+    pub(super) may_be_blocked_until: Instant,
 }
 
 impl Member {
@@ -44,6 +46,7 @@ impl Member {
             is_recently_added: false,
             last_advert: None,
             takeover_blocked_until: None,
+            may_be_blocked_until: Instant::START,
         }
     }
 

@@ -58,7 +58,7 @@ impl PeerView {
     }
 
     /// Restores the configured priority, known from heartbeats, in an advertisement of the peer, so that its penalties
-    /// do not trigger preemption.
+    /// do not trigger preemption. Without heartbeats, neither does the priority that stands for its standing.
     pub(super) fn advert_with_configured_priority(&self, advert: Advert) -> Advert {
         match self.current_heartbeat() {
             Some(HeartbeatState { priority, lost, .. })
@@ -67,6 +67,14 @@ impl PeerView {
                     && self.is_advert_source(advert.source) =>
             {
                 Advert { priority, ..advert }
+            }
+            None if [Priority::UNPROVEN, Priority::SERVING_ALONE].contains(&advert.priority)
+                && self.is_advert_source(advert.source) =>
+            {
+                Advert {
+                    priority: Priority::ADDRESS_OWNER,
+                    ..advert
+                }
             }
             Some(_) | None => advert,
         }

@@ -7,14 +7,16 @@ use core::time::Duration;
 
 use types::{ConflictProbe, Epoch, Instant};
 
-use super::action::Action;
+use super::action::{Action, DetectionSource, TransitionCause};
 use super::dual_active::PeerMessage;
 use super::event::MemberId;
-use super::{Group, Role};
+use super::{Group, Role, Standing};
 
 /// The time between two conflict probes while there is no reply. It is long because the peer may be down for weeks, and
 /// every host must process each probe.
 const UNANSWERED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same time for a node that is not established, which must find an Active peer before it dials.
+const NEWCOMER_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two probes during an unresolved dual-active conflict. Switches disable a port that sends ARP much
 /// faster.
 const DUAL_ACTIVE_PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -94,7 +96,12 @@ impl Group {
         if now < due_at {
             return;
         }
-        (self.probing.sent_at, self.probing.next_at) = (now, now + UNANSWERED_PROBE_INTERVAL);
+        let interval = if self.standing() == Standing::Established {
+            UNANSWERED_PROBE_INTERVAL
+        } else {
+            NEWCOMER_PROBE_INTERVAL
+        };
+        (self.probing.sent_at, self.probing.next_at) = (now, now + interval);
         self.probing.extra_probe_at.take_if(|at| *at <= now);
         let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
         if !actions.iter().any(is_advert) {
@@ -102,7 +109,7 @@ impl Group {
         }
         actions.push(Action::Probe(ConflictProbe {
             epoch: ConflictProbe::truncate_epoch(epoch),
-            links_down: u8::try_from(self.links_down()).unwrap_or(u8::MAX),
+            links_down: u8::try_from(self.reported_links_down()).unwrap_or(u8::MAX),
             hears_us: self
                 .conflict
                 .has_recent_peer_probe(self.plan.interval.duration(), now),
@@ -137,7 +144,9 @@ impl Group {
         // A node with more links would win the conflict, so a probe does not hold it back.
         let needs_probes =
             !self.probing.received_advert_or_heartbeat || !self.has_advertising_link();
-        let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
+        let (standing, links_down) = Standing::decode(probe.links_down.into());
+        let holds = needs_probes && links_down <= self.links_down();
+        self.evidence.has_heard_router |= !self.is_active();
         match self.members.get_mut(usize::from(id.0)) {
             Some(member) if holds => {
                 member.takeover_blocked_until = Some(now + TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE);
@@ -145,6 +154,10 @@ impl Group {
             Some(_) | None => self.unblock_takeover(),
         }
         match self.role {
+            Role::Active { .. } if standing > self.standing() => {
+                let cause = TransitionCause::BetterPeer(sender);
+                return self.yield_to_active_peer(cause, DetectionSource::Probe, now);
+            }
             Role::Active { .. } => {
                 return self.resolve_dual_active(id, PeerMessage::Probe(probe), now);
             }
@@ -158,6 +171,7 @@ impl Group {
     /// conflict probes no longer block it.
     pub(super) fn record_advert_or_heartbeat(&mut self) {
         self.probing.received_advert_or_heartbeat = true;
+        self.evidence.has_had_advert_or_heartbeat = true;
         self.unblock_takeover();
     }
 

@@ -80,10 +80,6 @@ impl Group {
         self.settles_at.is_some()
     }
 
-    pub(super) const fn may_preempt_now(&self) -> bool {
-        self.plan.preempt_mode && !self.is_config_change_recent()
-    }
-
     pub(super) fn start_config_grace_period(&mut self, now: Instant) {
         self.settles_at = self
             .probing

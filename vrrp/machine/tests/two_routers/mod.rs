@@ -12,6 +12,7 @@ mod fast_detection;
 mod faults;
 mod fixtures;
 mod handover;
+mod late_links;
 mod links;
 mod probes;
 mod reconfigure;

@@ -49,6 +49,8 @@ pub struct Simulation {
     pub lan_rx_blocked: [[bool; 2]; MEMBER_COUNT as usize],
     /// Which nodes receive nothing on the HA link.
     pub ha_rx_blocked: [bool; 2],
+    /// Whether the nodes are a pair. Two separate routers send no heartbeats and no conflict probes.
+    pub is_pair: bool,
     /// The packet loss of each link, in percent.
     pub loss_percent: u64,
     /// The xorshift state that selects the lost packets.
@@ -95,6 +97,7 @@ pub fn group_plan(node: u8, priority: u8) -> GroupPlan {
         priority: Priority::from_config(priority).unwrap(),
         preempt_mode: false,
         uptime_tiebreaker: false,
+        has_other_router: false,
         boot: node.into(),
         interval: AdvertInterval::from_centiseconds(1).unwrap(),
         members: sources
@@ -144,6 +147,7 @@ impl Simulation {
             drops_conflict_probes: false,
             lan_rx_blocked: [[false; 2]; MEMBER_COUNT as usize],
             ha_rx_blocked: [false; 2],
+            is_pair: true,
             loss_percent: 0,
             rng_state: 1,
             advert_interval: setup.advert_interval,
@@ -174,7 +178,7 @@ impl Simulation {
                 self.dispatch(node, Event::LinkUp(MemberId(member)));
             }
         }
-        self.dispatch(node, Event::Paired(true));
+        self.dispatch(node, Event::Paired(self.is_pair));
         self.dispatch(node, Event::Startup);
     }
 

@@ -56,7 +56,7 @@ impl Simulation {
     }
 
     pub(super) fn send_heartbeat(&mut self, node: usize) {
-        if self.nodes[node].group.is_simulating_failure() {
+        if self.nodes[node].group.is_simulating_failure() || !self.is_pair {
             return;
         }
         let receives_peer = self.nodes[node].peer_last_seen_at.is_some();
