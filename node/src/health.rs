@@ -275,7 +275,7 @@ impl HealthMonitor {
             remaining_vrrp_startup_delay: remaining_vrrp_startup_delay(&statuses, now),
             local_faults: self.unavailable_services(&interfaces_down),
             interfaces_down,
-            storage_error: storage.fault(now),
+            storage_error: storage.fault(now).or_else(storage::describe_hung_write),
             committed_sessions: committed_session_table,
             data_plane_sessions: if is_verified {
                 committed_session_table

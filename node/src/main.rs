@@ -134,7 +134,9 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
              LimitMEMLOCK=infinity in a systemd unit"
         );
     }
-    match run_member(file, kind) {
+    let ended = run_member(file, kind);
+    crate::telemetry::log_queue::flush();
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(diverged) =

@@ -15,6 +15,7 @@ use archive::JournalFile;
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
+use runtime::files;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
@@ -214,7 +215,8 @@ impl MonitoringStores {
             .map_err(|_| ApiError::NotRunning { subsystem })
     }
 
-    /// Runs `work` on the archive thread and returns its result. If the future is cancelled, `work` may not run.
+    /// Runs `work` on the archive thread and returns its result. If the future is cancelled or the disk is hung, `work`
+    /// may not run.
     pub(crate) async fn with_archive<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Archive) -> T + Send + 'static,
@@ -226,9 +228,27 @@ impl MonitoringStores {
                 drop(done.send(work(archive)));
             }
         });
-        let _or_dropped = self.archive_jobs.send(job).await;
+        let finished = async {
+            let _or_dropped = self.archive_jobs.send(job).await;
+            result.await
+        };
         let subsystem = "archive";
-        result.await.map_err(|_| ApiError::NotRunning { subsystem })
+        // Cancel safe: the job is skipped once `result` is dropped.
+        tokio::select! {
+            result = finished => result.map_err(|_| ApiError::NotRunning { subsystem }),
+            () = wait_for_hung_disk() => Err(ApiError::Refused {
+                reason: "this node's disk does not answer: ask the other node, which has a copy of the history".to_owned(),
+            }),
+        }
+    }
+}
+
+async fn wait_for_hung_disk() {
+    loop {
+        tokio::time::sleep(files::HUNG_WRITE_TIME).await;
+        if files::hung_write().is_some() {
+            return;
+        }
     }
 }
 

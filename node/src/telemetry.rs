@@ -7,6 +7,7 @@ pub(crate) mod collect;
 mod failover;
 mod failover_counts;
 mod failover_trace;
+pub(crate) mod log_queue;
 mod logs;
 mod moved_sessions;
 mod settings;

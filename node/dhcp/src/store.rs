@@ -1,13 +1,15 @@
 //! Keeps the lease table on disk and on the peer. Either copy may fail without stopping the service.
 //!
 //! No call blocks. The caller attaches a waiter, such as an ACK, to a write or an exchange, and gets it back when that
-//! has ended.
+//! has ended, or when the disk has hung.
 
 use std::io;
 use std::mem::take;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use runtime::files::HUNG_WRITE_TIME;
 use runtime::watch;
 use tokio::task::JoinSet;
 
@@ -36,6 +38,8 @@ pub(crate) struct LeaseStore<T> {
     /// Whether the lease file could not be read but may be intact. It must not be replaced until it has been read.
     is_file_unread: bool,
     disk_task: JoinSet<LeaseFileIoResult>,
+    /// When the last disk operation started, in monotonic milliseconds.
+    disk_task_started_ms: u64,
     is_save_requested: bool,
     disk_waiters: BatchedWaiters<T>,
     peer_waiters: BatchedWaiters<T>,
@@ -97,6 +101,7 @@ impl<T> LeaseStore<T> {
             path,
             is_file_unread: error.is_some_and(|it| !file::is_missing_or_corrupt(&it)),
             disk_task: JoinSet::new(),
+            disk_task_started_ms: 0,
             is_save_requested: false,
             disk_waiters: BatchedWaiters::EMPTY,
             peer_waiters: BatchedWaiters::EMPTY,
@@ -121,7 +126,7 @@ impl<T> LeaseStore<T> {
         self.disk_waiters.iter().chain(self.peer_waiters.iter())
     }
 
-    /// Requests a write of all changes made so far. [`LeaseStore::advance_file_io`] returns `waiter` after it, even if it fails.
+    /// Requests a write of all changes made so far. [`LeaseStore::advance_file_io`] returns `waiter` after it, even if it fails or hangs.
     pub(crate) fn save(&mut self, waiter: Option<T>) {
         self.disk_waiters.next.extend(waiter);
         self.is_save_requested = true;
@@ -205,7 +210,16 @@ impl<T> LeaseStore<T> {
                 Vec::new()
             }
         };
-        if self.disk_task.is_empty() && take(&mut self.is_save_requested) {
+        let running_for =
+            Duration::from_millis(now.monotonic_ms.saturating_sub(self.disk_task_started_ms));
+        if !self.disk_task.is_empty() && running_for >= HUNG_WRITE_TIME {
+            // Continue from memory, as after a failed write. The next write starts when this one has ended.
+            self.disk_waiters.start_next_batch();
+            let hung = io::Error::other("the disk does not answer");
+            done.extend(self.finish_disk_io("write", Err(hung)));
+            self.is_save_requested = true;
+        } else if self.disk_task.is_empty() && take(&mut self.is_save_requested) {
+            self.disk_task_started_ms = now.monotonic_ms;
             self.disk_waiters.start_next_batch();
             if self.is_file_unread {
                 let path = self.path.clone();
@@ -346,6 +360,38 @@ mod tests {
             assert_eq!(leases_on_disk(&store), usize::from(last));
             assert_eq!(store.advance_file_io(result, NOW), [last]);
         }
+    }
+
+    #[tokio::test]
+    async fn hung_write_releases_all_waiters_and_the_changes_are_saved_once_it_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut store = open_store(directory.path().join("a"), OwnedPoolShare::All);
+        let after = |ms| Now {
+            monotonic_ms: NOW.monotonic_ms + ms,
+            ..NOW
+        };
+        // The first write counts as running until its result is collected.
+        for (last, now, released) in [
+            (1, NOW, vec![]),
+            (2, after(2_900), vec![]),
+            (3, after(3_000), vec![1, 2, 3]),
+            (4, after(3_001), vec![4]),
+        ] {
+            grant_lease(&mut store, last);
+            store.replicate_to_peer(Some(last));
+            assert_eq!(store.advance_file_io(None, now), released);
+        }
+        assert!(
+            store
+                .write_error
+                .as_ref()
+                .unwrap()
+                .contains("does not answer")
+        );
+        while let Some(result) = store.await_file_io_result().await {
+            assert!(store.advance_file_io(Some(result), after(9_000)).is_empty());
+        }
+        assert_eq!((leases_on_disk(&store), store.write_error), (4, None));
     }
 
     #[tokio::test]

@@ -43,12 +43,16 @@ impl MemberListWriter {
         }
     }
 
-    fn write_current_members(&mut self) {
+    async fn write_current_members(&mut self) {
         // Do not use the applied state: while a member catches up, it holds lists from before the member joined.
         let (members, version) = self.control.member_list();
         if members.iter().any(|member| member.id == self.local_id) {
-            self.last_write
-                .write_if_needed(&self.file, members, version);
+            let (mut last, file) = (std::mem::take(&mut self.last_write), self.file.clone());
+            let write = move || {
+                last.write_if_needed(&file, members, version);
+                last
+            };
+            self.last_write = tokio::task::spawn_blocking(write).await.unwrap_or_default();
         }
     }
 }
@@ -65,13 +69,13 @@ impl Actor for MemberListWriter {
     }
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
-        self.write_current_members();
+        self.write_current_members().await;
         let has_failed = self.last_write.has_failed;
         self.retry_at = has_failed.then(|| now + WRITE_RETRY_INTERVAL);
     }
 
     async fn stop(mut self) {
-        self.write_current_members();
+        self.write_current_members().await;
     }
 }
 

@@ -201,7 +201,11 @@ impl Actor for PortCloser {
         let mut wanted = std::mem::take(&mut self.unrecorded);
         let had_failed = !wanted.is_empty();
         wanted.extend(configured.iter().map(|it| (*it).to_owned()));
-        let closed = close(&self.file, wanted.iter().map(String::as_str));
+        let (file, devices) = (self.file.clone(), wanted.clone());
+        let closing = move || close(&file, devices.iter().map(String::as_str));
+        let Ok(closed) = tokio::task::spawn_blocking(closing).await else {
+            return;
+        };
         if let Some(error) = &closed.error {
             self.unrecorded = wanted;
             if !had_failed {

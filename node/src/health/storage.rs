@@ -1,4 +1,4 @@
-//! The low-disk-space alarm, with hysteresis.
+//! The low-disk-space alarm, with hysteresis, and the report of a hung disk.
 
 use ha::verdict::DISK_LOW_PERCENT;
 use raft::StorageHealth;
@@ -32,6 +32,13 @@ impl DiskAlarm {
             None
         }
     }
+}
+
+/// The fault if a write outside the Raft store does not end.
+pub(super) fn describe_hung_write() -> Option<String> {
+    let path = runtime::files::hung_write()?;
+    let directory = path.parent().unwrap_or(&path).display();
+    Some(format!("the disk of {directory} does not answer"))
 }
 
 impl HealthMonitorState {

@@ -163,6 +163,7 @@ impl MetricRecorder {
         let series = u64::try_from(sample.ids.len()).unwrap_or(u64::MAX);
         let (site, room) = (view.identity.clone(), check_free_space(view));
         let write = move |archive: &mut Archive| {
+            let _pending = archive.begin_write();
             let limits = valid.router(&site.router).map(|it| &it.monitoring);
             let tier_of =
                 |it: &Series| limits?.retention_tier_of(Metric::find(&it.metric)?, &it.labels);
@@ -243,7 +244,10 @@ async fn fetch_peer_metrics(ctx: &MonitoringContext) -> Option<bool> {
         .ok()?;
     batch.defer_future_frames(now);
     let is_partial = batch.is_partial;
-    let store = move |it: &mut Archive| it.open_metric_store(peer.as_str()).receive(&batch, &tiers);
+    let store = move |it: &mut Archive| {
+        let _pending = it.begin_write();
+        it.open_metric_store(peer.as_str()).receive(&batch, &tiers)
+    };
     ctx.stores.with_archive(store).await.ok()?.ok()?;
     Some(is_partial)
 }

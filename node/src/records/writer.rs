@@ -8,6 +8,7 @@ use std::time::Duration;
 use alarms::Journal;
 use archive::{HistoryStore, JournalFile};
 use runtime::actor::{Actor, Event};
+use runtime::files::PendingWrite;
 use runtime::{Clock, Mailbox};
 use tokio::sync::oneshot;
 use types::Instant;
@@ -32,6 +33,11 @@ pub(crate) struct Archive {
 impl Archive {
     pub(crate) fn stores(&self) -> impl Iterator<Item = (&str, &HistoryStore)> {
         self.stores.iter().map(|(node, it)| (node.as_str(), it))
+    }
+
+    /// Marks the start of a job that writes, so that a hung disk is reported.
+    pub(crate) fn begin_write(&self) -> PendingWrite {
+        PendingWrite::begin(&self.metrics_dir)
     }
 
     /// Returns the metric store of `node`, opening it if necessary.

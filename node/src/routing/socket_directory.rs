@@ -20,6 +20,11 @@ pub(super) fn choose_writable(usual: &Path) -> PathBuf {
 
 /// Checks that `directory` is writable, by creating it and an empty file in it, which needs as much space as a socket.
 fn check_writable(directory: &Path) -> io::Result<()> {
+    let owned = directory.to_owned();
+    runtime::files::write_unless_hung(directory, move || create_with_empty_file(&owned))
+}
+
+fn create_with_empty_file(directory: &Path) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o750)

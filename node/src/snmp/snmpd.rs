@@ -129,7 +129,7 @@ fn count_boot(file: &Path, unix_s: u64) -> u64 {
         .and_then(|it| it.trim().parse::<u32>().ok());
     let minutes = unix_s.saturating_sub(MIN_PLAUSIBLE_CLOCK_UNIX_S) / 60;
     let boots = minutes.max(u64::from(stored.unwrap_or(0)) + 1);
-    if let Err(error) = files::replace(file, &format!("{boots}\n"), ReadAccess::Owner) {
+    if let Err(error) = files::replace_unless_hung(file, &format!("{boots}\n"), ReadAccess::Owner) {
         tracing::warn!(%error, "cannot store the boot count of SNMP");
     }
     boots

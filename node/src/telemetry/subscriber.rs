@@ -25,7 +25,7 @@ pub(crate) fn install_subscriber(exports_spans: bool) {
     }
     let log = tracing_subscriber::fmt::layer()
         .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
+        .with_writer(super::log_queue::start())
         .with_filter(filter);
     let level = if exports_spans {
         LevelFilter::INFO

@@ -43,6 +43,7 @@ impl JournalFile {
             self.line_count = lines;
             return Ok(());
         }
+        let _pending = files::PendingWrite::begin(&self.path);
         if lines.is_some() {
             let mut file = File::options().append(true).open(&self.path)?;
             file.write_all(&to_json_lines(new.iter())?)?;

@@ -1,9 +1,13 @@
 //! Reads and atomically replaces files with restricted permissions.
 
+mod pending;
+
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+
+pub use self::pending::{HUNG_WRITE_TIME, PendingWrite, hung_write, write_unless_hung};
 
 /// Maximum size of a file to read. No key, certificate or member list is larger.
 const MAX_READ_FILE_BYTES: u64 = 1 << 20;
@@ -59,6 +63,17 @@ pub fn replace(
         .inspect_err(|_| drop(remove_if_exists(&temporary)))
 }
 
+/// Like [`replace`], for a caller that a service depends on: it gives up on a hung disk. See [`write_unless_hung`].
+pub fn replace_unless_hung(
+    path: &Path,
+    content: &str,
+    readers: ReadAccess,
+) -> Result<(), FileError> {
+    let (owned_path, content) = (path.to_owned(), content.to_owned());
+    write_unless_hung(path, move || Ok(replace(&owned_path, &content, readers)?))
+        .map_err(file_error("write", path))
+}
+
 /// Removes any file at `path`, and creates, writes and syncs a new one, as the first step of [`replace`]. A partial
 /// file stays after an error.
 pub fn recreate_and_sync(
@@ -66,6 +81,7 @@ pub fn recreate_and_sync(
     readers: ReadAccess,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> Result<(), FileError> {
+    let _pending = PendingWrite::begin(path);
     remove_if_exists(path)?;
     let mode = match readers {
         ReadAccess::Owner => 0o600,
@@ -80,6 +96,7 @@ pub fn recreate_and_sync(
 
 /// Renames `temporary` to `path` and syncs the directory of `path`, as the second step of [`replace`].
 pub fn rename(temporary: &Path, path: &Path) -> Result<(), FileError> {
+    let _pending = PendingWrite::begin(path);
     std::fs::rename(temporary, path).map_err(file_error("replace", path))?;
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
@@ -96,6 +113,13 @@ pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
         file.write_all(&content)
     });
     written.and(remove_if_exists(&temporary))
+}
+
+/// Like [`check_writable`], but a hung disk counts as unwritable.
+pub fn check_writable_unless_hung(path: &Path, bytes: usize) -> Result<(), FileError> {
+    let owned_path = path.to_owned();
+    write_unless_hung(path, move || Ok(check_writable(&owned_path, bytes)?))
+        .map_err(file_error("write", path))
 }
 
 fn remove_if_exists(path: &Path) -> Result<(), FileError> {

@@ -134,7 +134,7 @@ impl MembershipTask {
         if self.tls_files.cert != self.tls_files.key {
             return Err(RenewError::SeparateFiles);
         }
-        files::check_writable(&self.tls_files.cert, MAX_CERTIFICATE_FILE_BYTES)?;
+        files::check_writable_unless_hung(&self.tls_files.cert, MAX_CERTIFICATE_FILE_BYTES)?;
         let signed = match self.unsaved_certificate.take() {
             Some(signed) => signed,
             None => self.obtain_certificate(&subject).await?,
@@ -144,7 +144,7 @@ impl MembershipTask {
             file_content,
         } = self.unsaved_certificate.insert(signed);
         let credentials = self.tls.current().with_new_certificate(file_content)?;
-        files::replace(&self.tls_files.cert, file_content, files::ReadAccess::Owner)?;
+        files::replace_unless_hung(&self.tls_files.cert, file_content, files::ReadAccess::Owner)?;
         self.tls.replace_credentials(credentials);
         let until = certificate.validity().not_after_unix_s;
         tracing::info!(until, "this member's certificate was renewed");

@@ -118,7 +118,8 @@ impl SavedSettings {
             return;
         };
         let content = encode(&self.values, &boot_id());
-        if let Err(error) = files::replace(file, &content, files::ReadAccess::Everybody) {
+        if let Err(error) = files::replace_unless_hung(file, &content, files::ReadAccess::Everybody)
+        {
             tracing::warn!(file = %file.display(), %error, "cannot save the former device settings");
         }
     }

@@ -45,17 +45,24 @@ impl Actor for ConfigFileWriter {
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         let running = self.running.get_and_mark_seen();
-        let (path, text) = (&self.path, &running.commit_record.text);
-        let is_current = std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
-        let written = if is_current {
-            Ok(())
-        } else {
-            files::replace(path, text, files::ReadAccess::Owner)
-        };
+        let path = self.path.clone();
+        let write = move || write_if_changed(&path, &running.commit_record.text);
+        let written = tokio::task::spawn_blocking(write).await;
+        let written = written.unwrap_or_else(|error| Err(error.into()));
         // Log only the first failure: the write is retried indefinitely.
         if let (Err(error), None) = (&written, self.retry_at) {
-            tracing::warn!(%error, "cannot write the copy of the running configuration");
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot write the copy of the running configuration"
+            );
         }
         self.retry_at = written.is_err().then_some(now + WRITE_RETRY_INTERVAL);
     }
+}
+
+fn write_if_changed(path: &Path, text: &str) -> anyhow::Result<()> {
+    if std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes()) {
+        return Ok(());
+    }
+    Ok(files::replace(path, text, files::ReadAccess::Owner)?)
 }

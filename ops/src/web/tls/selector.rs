@@ -296,5 +296,5 @@ fn write_if_changed(file: &Path, text: &str, readers: ReadAccess) -> Result<(), 
     if std::fs::read(file).is_ok_and(|it| it == text.as_bytes()) {
         return Ok(());
     }
-    files::replace(file, text, readers).map_err(|error| error.to_string())
+    files::replace_unless_hung(file, text, readers).map_err(|error| error.to_string())
 }

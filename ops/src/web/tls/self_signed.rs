@@ -109,14 +109,18 @@ impl SelfSignedCertificateStore {
         let mut replaced = self.read_all().into_iter().filter(|it| it != next);
         for file in self.old_certificate_files() {
             match replaced.next() {
-                Some(old) => files::replace(&file, &old.pem, ReadAccess::Owner)?,
+                Some(old) => files::replace_unless_hung(&file, &old.pem, ReadAccess::Owner)?,
                 None if file.exists() => std::fs::remove_file(file)?,
                 None => {}
             }
         }
         let public = self.file.with_extension("crt");
-        files::replace(&public, &next.certificate.to_pem(), ReadAccess::Everybody)?;
-        Ok(files::replace(&self.file, &next.pem, ReadAccess::Owner)?)
+        files::replace_unless_hung(&public, &next.certificate.to_pem(), ReadAccess::Everybody)?;
+        Ok(files::replace_unless_hung(
+            &self.file,
+            &next.pem,
+            ReadAccess::Owner,
+        )?)
     }
 
     fn generate(&self, unix_s: u64) -> Result<StoredCertificate, Box<dyn Error>> {

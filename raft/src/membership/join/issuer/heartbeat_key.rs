@@ -71,7 +71,10 @@ impl HeartbeatKeyFile {
         }
         // Replace the target of a symbolic link, not the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.clone());
-        if let Err(error) = files::replace(&path, &key, files::ReadAccess::Owner) {
+        // A key that a hung disk stored later would differ from the one in use, so only the test may be given up.
+        let written = files::check_writable_unless_hung(&path, key.len())
+            .and_then(|()| files::replace(&path, &key, files::ReadAccess::Owner));
+        if let Err(error) = written {
             // The new key may have been written despite the error.
             match files::read(&path) {
                 Ok(text) if text == key => {}
