@@ -45,6 +45,7 @@ pub mod presence;
 pub mod probe;
 pub mod rewrite;
 pub mod router_discovery;
+pub mod sender_mark;
 pub mod signed_vrrp;
 pub mod svr;
 pub mod tcp;
