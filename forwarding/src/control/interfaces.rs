@@ -26,6 +26,19 @@ impl InterfacesHandle<'_> {
         Some(self.0.devices.link_state(plan))
     }
 
+    /// The number of IP packets that have arrived in the sessions of the PPPoE `interface`, also on the fast path.
+    pub fn received_pppoe_packets(self, interface: Giid) -> u64 {
+        let live = self.0.running_plan.load();
+        let port = live.topology.by_giid(interface).map(|it| it.port.0);
+        let workers = port
+            .and_then(|it| live.counters.get(it))
+            .into_iter()
+            .flatten();
+        let slow: u64 = workers.map(|it| it.rx_pppoe_packets.get()).sum();
+        let fast_path = self.0.shared.fast_path();
+        slow + fast_path.map_or(0, |it| it.traffic(interface).rx_packets)
+    }
+
     /// The state of all shaping queues, as of their last periodic check.
     pub fn shaping_queues(self) -> Arc<Vec<QueueStatus>> {
         self.0.shaper.status.load_full()

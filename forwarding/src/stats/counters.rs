@@ -86,6 +86,8 @@ pub struct InterfaceCounters {
     pub rx_bytes: Counter,
     /// Received frames dropped with a [`types::DropReason`], or by the kernel because they were not read in time.
     pub rx_drops: Counter,
+    /// Received frames of the PPPoE session that carry an IP packet.
+    pub rx_pppoe_packets: Counter,
     /// Frames sent.
     pub tx_packets: Counter,
     /// Bytes sent.

@@ -189,7 +189,11 @@ impl Ports {
     ) -> Result<(Range<usize>, Offload), DropReason> {
         let interface = self.interface(ingress).ok_or(DropReason::NotForUs)?;
         let result = match interface.pppoe {
-            Some(line) => line.decapsulate(frame, offload),
+            Some(line) => {
+                let ip_packets = u64::from(wire::pppoe::carries_ip(frame));
+                let inner = line.decapsulate(frame, offload);
+                inner.inspect(|_| interface.counters.rx_pppoe_packets.add(ip_packets))
+            }
             None => Ok((0..frame.len(), offload)),
         };
         if let Some(tap) = &self.capture_tap {

@@ -56,7 +56,10 @@ impl Authentication {
         let is_pending = self.pending_ids.contains(&packet.id);
         match (protocol, packet.code) {
             (AuthProtocol::Chap, chap::CHALLENGE) => self.on_challenge(packet, cx),
-            (AuthProtocol::Chap, chap::SUCCESS) | (AuthProtocol::Pap, pap::ACK) if is_pending => {
+            // Like pppd, the client accepts a success with any identifier.
+            (AuthProtocol::Chap, chap::SUCCESS) | (AuthProtocol::Pap, pap::ACK)
+                if !self.pending_ids.is_empty() =>
+            {
                 *self = Self::completed(self.protocol);
                 Ok(())
             }

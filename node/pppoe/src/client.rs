@@ -8,7 +8,7 @@ use crate::backoff::{Backoff, STABLE_SESSION};
 use crate::codec::discovery::PADT;
 use crate::codec::{Frame, Payload};
 use crate::context::{Context, Failure, MALFORMED, UNEXPECTED};
-use crate::discovery::{Concentrator, Discovery, error_tag, is_valid_session_id, padt};
+use crate::discovery::{Concentrator, Discovery, error_tag, padt};
 use crate::session::Session;
 use crate::{Checkpoint, Error, Settings, State};
 
@@ -21,6 +21,8 @@ pub enum Event<'a> {
     Frame(&'a [u8]),
     /// [`Client::next_deadline`] may have passed.
     Timer,
+    /// IP packets have arrived in the session.
+    Traffic,
     /// The carrier has returned.
     LinkUp,
     /// The client must end its session and dial at once.
@@ -173,13 +175,14 @@ impl Client {
             (Event::Timer, Stage::Waiting { until }) if *until <= self.cx.now => self.dial(),
             (Event::Timer, Stage::Discovery(discovery)) => discovery.on_timer(&mut self.cx)?,
             (Event::Timer, Stage::Session(session)) => session.on_timer(&mut self.cx)?,
+            (Event::Traffic, Stage::Session(session)) => session.on_traffic(&self.cx),
             (Event::LinkUp, Stage::Session(session)) => {
                 session.confirm(self.cx.now);
                 session.on_timer(&mut self.cx)?;
             }
             (Event::LinkUp, Stage::Waiting { .. }) if !is_password_rejected => self.dial(),
             (Event::LinkUp, Stage::Discovery(it)) if !it.awaits_session_id() => self.dial(),
-            (Event::Timer | Event::LinkUp, _) | (_, Stage::Closed) => {}
+            (Event::Timer | Event::Traffic | Event::LinkUp, _) | (_, Stage::Closed) => {}
             (Event::Reconnect, _) => {
                 self.terminate_session();
                 self.backoff = Backoff::default();
@@ -242,7 +245,7 @@ impl Client {
             Stage::Closed => false,
         };
         if is_safe
-            && is_valid_session_id(frame.session_id)
+            && frame.session_id != 0
             && self
                 .unknown_session_padts
                 .try_take(UNKNOWN_SESSION_PADT_RATE, self.cx.now)

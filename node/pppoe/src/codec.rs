@@ -129,7 +129,8 @@ impl<'a> Tag<'a> {
 
     fn parse_list(mut bytes: &'a [u8]) -> Option<Vec<Self>> {
         let mut tags = Vec::new();
-        while !bytes.is_empty() {
+        // Fewer bytes than a tag's header are padding.
+        while bytes.len() >= 4 {
             let (kind, rest) = split_u16(bytes)?;
             if kind == tag::END_OF_LIST {
                 break;

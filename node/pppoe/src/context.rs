@@ -29,13 +29,18 @@ pub(crate) struct Context {
     pub(crate) actions: Vec<Action>,
     /// Control packets and their protocol numbers, which the session has yet to put in frames.
     pub(crate) packets: Vec<(u16, Vec<u8>)>,
+    /// The Host-Uniq tag. All attempts share it, so that an offer still counts if its concentrator delays it for longer
+    /// than an attempt lasts.
+    pub(crate) host_uniq: [u8; 4],
     random_state: u64,
     last_id: u8,
 }
 
 impl Context {
-    pub(crate) const fn new(settings: Settings, seed: u64, now: Instant) -> Self {
+    pub(crate) fn new(settings: Settings, seed: u64, now: Instant) -> Self {
+        let [a, b, c, d, ..] = splitmix64(!seed).to_be_bytes();
         Self {
+            host_uniq: [a, b, c, d],
             settings,
             now,
             actions: Vec::new(),

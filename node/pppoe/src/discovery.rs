@@ -9,11 +9,12 @@ use crate::codec::{Frame, Payload, STANDARD_MTU, Tag, tag};
 use crate::context::{Context, Failure, MALFORMED, UNEXPECTED};
 use crate::{Action, Checkpoint, Error};
 
-/// How long the client waits after each PADI or PADR. RFC 2516 §8 doubles the time.
-const TIMEOUTS_S: [u64; 3] = [1, 2, 4];
+/// How long the client waits after each PADI. RFC 2516 §8 doubles the time.
+const PADI_TIMEOUTS_S: &[u64] = &[1, 2, 4];
+/// The same for each PADR. A concentrator may ask its RADIUS server before it answers.
+const PADR_TIMEOUTS_S: &[u64] = &[1, 2, 4, 4, 4, 4];
 /// The longest AC-Cookie or Relay-Session-Id. With this limit, a PADR fits in a frame.
 const MAX_ECHOED_TAG_LEN: usize = 512;
-const RESERVED_SESSION_ID: u16 = 0xffff;
 
 /// What discovery has learned about the other end of a session.
 #[derive(Clone)]
@@ -63,10 +64,6 @@ pub(crate) fn padt(src: MacAddr, dst: MacAddr, session_id: u16, tags: Vec<Tag<'_
     .encode()
 }
 
-pub(crate) const fn is_valid_session_id(id: u16) -> bool {
-    id != 0 && id != RESERVED_SESSION_ID
-}
-
 /// The first tag that reports an error.
 pub(crate) fn error_tag<'a>(tags: &[Tag<'a>]) -> Option<Tag<'a>> {
     let errors = [
@@ -79,7 +76,6 @@ pub(crate) fn error_tag<'a>(tags: &[Tag<'a>]) -> Option<Tag<'a>> {
 
 /// One attempt to get a session ID.
 pub(crate) struct Discovery {
-    host_uniq: [u8; 4],
     offer: Option<Concentrator>,
     transmissions: usize,
     pub(crate) deadline: Instant,
@@ -94,7 +90,6 @@ impl Discovery {
     /// Broadcasts the first PADI.
     pub(crate) fn start(previous_padt: Option<Vec<u8>>, cx: &mut Context) -> Self {
         let mut discovery = Self {
-            host_uniq: cx.random().to_be_bytes(),
             offer: None,
             transmissions: 0,
             deadline: cx.now,
@@ -109,9 +104,17 @@ impl Discovery {
         self.offer.is_some()
     }
 
+    const fn timeouts_s(&self) -> &'static [u64] {
+        if self.awaits_session_id() {
+            PADR_TIMEOUTS_S
+        } else {
+            PADI_TIMEOUTS_S
+        }
+    }
+
     pub(crate) fn on_timer(&mut self, cx: &mut Context) -> Result<(), Failure> {
         if self.deadline <= cx.now {
-            if self.transmissions == TIMEOUTS_S.len() {
+            if self.transmissions == self.timeouts_s().len() {
                 return Err(self.timeout_error.clone().into());
             }
             self.transmit(cx);
@@ -128,17 +131,16 @@ impl Discovery {
         let Payload::Discovery { code, tags } = &frame.payload else {
             return Err(UNEXPECTED);
         };
-        if Tag::find(tags, tag::HOST_UNIQ) != Some(&self.host_uniq) {
+        if Tag::find(tags, tag::HOST_UNIQ) != Some(&cx.host_uniq) {
             return Err(UNEXPECTED);
         }
         match (*code, &self.offer) {
-            (PADO, None) if frame.session_id != 0 => Err(MALFORMED),
             (PADO, None) => self.on_offer(frame.src, tags, cx).map(|()| None),
             (PADS, Some(offer)) if offer.mac == frame.src => {
                 if let Some(error) = reported_error(tags, cx) {
                     return Err(error.into());
                 }
-                if !is_valid_session_id(frame.session_id) {
+                if frame.session_id == 0 {
                     return Err(Error::NoConfirmation.into());
                 }
                 Ok(Some(Concentrator {
@@ -192,7 +194,7 @@ impl Discovery {
         let mtu = cx.settings.mtu.to_be_bytes();
         let mut tags = vec![
             Tag::new(tag::SERVICE_NAME, cx.settings.service_name.as_bytes()),
-            Tag::new(tag::HOST_UNIQ, &self.host_uniq),
+            Tag::new(tag::HOST_UNIQ, &cx.host_uniq),
         ];
         if cx.settings.mtu > STANDARD_MTU {
             tags.push(Tag::new(tag::MAX_PAYLOAD, &mtu));
@@ -209,7 +211,7 @@ impl Discovery {
             payload: Payload::Discovery { code, tags },
         };
         cx.actions.push(Action::Send(frame.encode()));
-        let timeout_s = TIMEOUTS_S.get(self.transmissions).copied();
+        let timeout_s = self.timeouts_s().get(self.transmissions).copied();
         self.deadline = cx.now + Duration::from_secs(timeout_s.unwrap_or_default());
         self.transmissions += 1;
     }

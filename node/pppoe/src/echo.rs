@@ -19,7 +19,10 @@ const MTU_PROBE_ID: u8 = 0;
 pub(crate) struct Echo {
     magic_number: Option<u32>,
     request_at: Instant,
+    /// The number of requests since the last reply.
     unanswered: u8,
+    /// The number of requests since the last reply or IP packet.
+    failures: u8,
     last_sent_at: Instant,
     /// The time from the last request to its reply; `None` after a lost request.
     pub(crate) round_trip: Option<Duration>,
@@ -43,6 +46,7 @@ impl Echo {
             magic_number,
             request_at: cx.now + cx.settings.echo_interval,
             unanswered: 0,
+            failures: 0,
             last_sent_at: cx.now,
             round_trip: None,
             is_confirming: false,
@@ -54,8 +58,18 @@ impl Echo {
     /// Starts a quick series of requests.
     pub(crate) const fn confirm_session(&mut self, now: Instant) {
         self.is_confirming = true;
-        self.unanswered = 0;
+        (self.unanswered, self.failures) = (0, 0);
         self.request_at = now;
+    }
+
+    /// Notes that the provider still has the session. A full line or a busy concentrator loses echoes, so IP packets
+    /// count too.
+    pub(crate) fn record_sign_of_life(&mut self, cx: &Context) {
+        self.failures = 0;
+        if self.is_confirming {
+            self.is_confirming = false;
+            self.request_at = cx.now + cx.settings.echo_interval;
+        }
     }
 
     /// Limits the MTU to 1492 until the provider answers a request of the full size.
@@ -82,9 +96,9 @@ impl Echo {
             return Ok(());
         }
         let timeout = if self.is_confirming {
-            let timeout_ms = CONFIRMATION_TIMEOUTS_MS.get(usize::from(self.unanswered));
+            let timeout_ms = CONFIRMATION_TIMEOUTS_MS.get(usize::from(self.failures));
             Duration::from_millis(*timeout_ms.ok_or(Error::SessionLost)?)
-        } else if self.unanswered < cx.settings.echo_failures {
+        } else if self.failures < cx.settings.echo_failures {
             cx.settings.echo_interval
         } else {
             return Err(Error::EchoTimeout);
@@ -92,7 +106,8 @@ impl Echo {
         cx.send_with_new_id(protocol::LCP, code::ECHO_REQUEST, &self.magic_field());
         self.round_trip = self.round_trip.filter(|_| self.unanswered == 0);
         self.last_sent_at = cx.now;
-        self.unanswered += 1;
+        self.unanswered = self.unanswered.saturating_add(1);
+        self.failures += 1;
         self.request_at = cx.now + timeout;
         Ok(())
     }
@@ -103,15 +118,19 @@ impl Echo {
         packet: Packet<'_>,
         cx: &mut Context,
     ) -> Result<(), Failure> {
-        let (magic_field, data) = packet.data.split_first_chunk().ok_or(MALFORMED)?;
+        if packet.code == code::ECHO_REQUEST {
+            let reply = [
+                &self.magic_field(),
+                packet.data.get(4..).unwrap_or_default(),
+            ]
+            .concat();
+            cx.send(protocol::LCP, code::ECHO_REPLY, packet.id, &reply);
+            return Ok(());
+        }
+        let magic_field = packet.data.first_chunk().ok_or(MALFORMED)?;
         let is_looped_back = self.magic_number == Some(u32::from_be_bytes(*magic_field));
         if is_looped_back {
             return Err(UNEXPECTED);
-        }
-        if packet.code == code::ECHO_REQUEST {
-            let reply = [&self.magic_field(), data].concat();
-            cx.send(protocol::LCP, code::ECHO_REPLY, packet.id, &reply);
-            return Ok(());
         }
         if let Some(probe) = self.mtu_probe.take_if(|_| packet.id == MTU_PROBE_ID) {
             self.mtu = probe.mtu;
@@ -119,10 +138,7 @@ impl Echo {
             self.round_trip = Some(cx.now - self.last_sent_at);
         }
         self.unanswered = 0;
-        if self.is_confirming {
-            self.is_confirming = false;
-            self.request_at = cx.now + cx.settings.echo_interval;
-        }
+        self.record_sign_of_life(cx);
         Ok(())
     }
 

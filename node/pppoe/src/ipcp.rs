@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use crate::Ipv4Addresses;
-use crate::codec::option::{IP_ADDRESS, PRIMARY_DNS, SECONDARY_DNS};
+use crate::codec::option::{IP_ADDRESS, PRIMARY_DNS, PRIMARY_NBNS, SECONDARY_DNS, SECONDARY_NBNS};
 use crate::codec::{ConfigOption, protocol};
 use crate::context::Context;
 use crate::negotiation::{Answer, Options};
@@ -59,6 +59,8 @@ impl AddressOptions for Ipcp {
 
 impl Options for Ipcp {
     const PROTOCOL: u16 = protocol::IPCP;
+    /// Some modems repeat their Configure-Nak until the network has assigned an address.
+    const MAX_NAKS: u8 = 100;
 
     fn request(&self) -> Vec<ConfigOption> {
         self.requested
@@ -69,7 +71,11 @@ impl Options for Ipcp {
 
     fn on_nak(&mut self, suggestion: &ConfigOption, _: &mut Context) {
         match (suggestion.kind, unicast_address(suggestion)) {
-            (IP_ADDRESS | PRIMARY_DNS | SECONDARY_DNS, Some(address)) => {
+            // The client uses no NetBIOS server, but some providers refuse every request without theirs.
+            (
+                IP_ADDRESS | PRIMARY_DNS | SECONDARY_DNS | PRIMARY_NBNS | SECONDARY_NBNS,
+                Some(address),
+            ) => {
                 self.requested.insert(suggestion.kind, address);
             }
             (PRIMARY_DNS | SECONDARY_DNS, None) => self.on_reject(suggestion.kind),

@@ -38,7 +38,8 @@ impl AddressOptions for Ipv6cp {
 
     fn addresses(&self) -> Option<Ipv6Addresses> {
         let link_local = |id| Ipv6Addr::from_bits((0xfe80 << 112) | u128::from(id));
-        let peer_id = self.peer_id?;
+        // A provider need not name its identifier. Every packet goes to it, so any other one identifies the next hop.
+        let peer_id = self.peer_id.unwrap_or(1 + u64::from(self.local_id == 1));
         (self.local_id != 0 && self.local_id != peer_id).then(|| Ipv6Addresses {
             local: link_local(self.local_id),
             peer: link_local(peer_id),
@@ -65,8 +66,8 @@ impl Options for Ipv6cp {
         }
     }
 
-    fn on_reject(&mut self, _: u8) {
-        self.is_option_rejected = true;
+    fn on_reject(&mut self, kind: u8) {
+        self.is_option_rejected |= kind == INTERFACE_ID;
     }
 
     fn answer(&mut self, option: &ConfigOption, cx: &mut Context) -> Answer {

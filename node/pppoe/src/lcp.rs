@@ -18,6 +18,8 @@ pub(crate) struct Lcp {
     mru: Option<u16>,
     peer_mru: Option<u16>,
     has_refused_large_mru: bool,
+    /// The last Authentication-Protocol value that the client refused, and how often the provider has repeated it.
+    refused_authentication: Option<(Vec<u8>, usize)>,
     pub(crate) magic_number: Option<u32>,
     pub(crate) authentication: Option<AuthProtocol>,
     /// Why the client refused the last authentication protocol that the provider asked for.
@@ -31,6 +33,7 @@ impl Lcp {
             mru: Some(cx.settings.mtu.min(max_payload)),
             peer_mru: None,
             has_refused_large_mru: false,
+            refused_authentication: None,
             magic_number: Some(cx.random()),
             authentication: None,
             authentication_error: None,
@@ -71,9 +74,16 @@ impl Lcp {
         if self.authentication_error.is_none() {
             return Answer::Ack;
         }
+        let previous = self.refused_authentication.take();
+        let repeats = previous
+            .filter(|it| it.0 == option.value)
+            .map_or(0, |it| it.1 + 1);
+        self.refused_authentication = Some((option.value.clone(), repeats));
+        // A provider that has ignored the preferred protocol twice may have the other one.
         let allowed = AUTH_PROTOCOLS
             .iter()
-            .find(|(it, _)| cx.settings.allows(*it));
+            .filter(|(it, _)| cx.settings.allows(*it));
+        let allowed = allowed.take(1 + repeats / 2).last();
         allowed.map_or(Answer::Reject, |(_, value)| Answer::Nak(value.to_vec()))
     }
 }

@@ -14,8 +14,9 @@ use crate::context::{Context, Failure, MALFORMED, UNEXPECTED};
 pub(crate) const RESTART_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) const MAX_CONFIGURE: u8 = 10;
 const MAX_FAILURE: u8 = 5;
-/// The number of Configure-Naks and Configure-Rejects from the peer after which a negotiation has failed to converge.
-const MAX_REFUSALS: u8 = 20;
+/// The number of Configure-Naks and Configure-Rejects beyond [`Options::MAX_NAKS`] after which a negotiation has failed to
+/// converge.
+const MAX_FURTHER_REFUSALS: u8 = 15;
 /// How much of a packet a Code-Reject or Protocol-Reject returns. This fits any MRU that the client accepts.
 pub(crate) const MAX_REJECTED_LEN: usize = 512;
 
@@ -30,6 +31,8 @@ pub(crate) enum Answer {
 /// The options of one protocol.
 pub(crate) trait Options {
     const PROTOCOL: u16;
+    /// The number of refusals after which the client stops requesting the options in a Configure-Nak.
+    const MAX_NAKS: u8 = MAX_FAILURE;
 
     /// The options of the client's next Configure-Request.
     fn request(&self) -> Vec<ConfigOption>;
@@ -274,7 +277,7 @@ impl<O: Options> Negotiation<O> {
             return Ok(());
         }
         for option in &options {
-            if packet.code == code::CONFIGURE_NAK {
+            if packet.code == code::CONFIGURE_NAK && self.received_refusals < O::MAX_NAKS {
                 self.options.on_nak(option, cx);
             } else {
                 self.options.on_reject(option.kind);
@@ -282,7 +285,7 @@ impl<O: Options> Negotiation<O> {
         }
         self.timeouts = 0;
         self.received_refusals += 1;
-        if self.received_refusals < MAX_REFUSALS {
+        if self.received_refusals < O::MAX_NAKS + MAX_FURTHER_REFUSALS {
             self.send_request(cx);
         } else {
             self.stop();

@@ -73,6 +73,12 @@ impl Session {
         }
     }
 
+    pub(crate) fn on_traffic(&mut self, cx: &Context) {
+        if let Some(link) = &mut self.link {
+            link.echo.record_sign_of_life(cx);
+        }
+    }
+
     pub(crate) fn owns(&self, frame: &Frame<'_>) -> bool {
         frame.src == self.concentrator.mac && frame.session_id == self.concentrator.session_id
     }
@@ -207,8 +213,8 @@ impl Session {
 
     fn on_lcp(&mut self, packet: Packet<'_>, cx: &mut Context) -> Result<(), Failure> {
         match (packet.code, &mut self.link) {
-            (code::PROTOCOL_REJECT..=code::DISCARD_REQUEST, None) => Err(UNEXPECTED),
-            (code::DISCARD_REQUEST, Some(_)) => Ok(()),
+            (code::PROTOCOL_REJECT..=code::ECHO_REPLY, None) => Err(UNEXPECTED),
+            (code::DISCARD_REQUEST..=code::TIME_REMAINING, _) => Ok(()),
             (code::ECHO_REQUEST | code::ECHO_REPLY, Some(link)) => link.echo.on_packet(packet, cx),
             (code::PROTOCOL_REJECT, Some(link)) => {
                 let (rejected, _) = split_u16(packet.data).ok_or(MALFORMED)?;

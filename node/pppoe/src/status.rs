@@ -85,7 +85,7 @@ pub enum Error {
     /// A PADT or Terminate-Request arrived.
     #[error("the provider ended the session{0}")]
     Terminated(ProviderText),
-    /// The periodic echo requests got no reply.
+    /// The periodic echo requests got no reply, and no IP packet arrived.
     #[error("the provider stopped answering echo requests")]
     EchoTimeout,
     /// The echo requests after a takeover or a loss of carrier got no reply.

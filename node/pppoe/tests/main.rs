@@ -21,3 +21,4 @@ mod rfc1334_rfc1994;
 mod rfc1661;
 mod rfc2516;
 mod takeover;
+mod tolerance;

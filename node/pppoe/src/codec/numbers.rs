@@ -80,6 +80,10 @@ pub mod code {
     pub const ECHO_REPLY: u8 = 10;
     /// Has no effect.
     pub const DISCARD_REQUEST: u8 = 11;
+    /// Names the sender's software (RFC 1570).
+    pub const IDENTIFICATION: u8 = 12;
+    /// States how long the session may still last (RFC 1570).
+    pub const TIME_REMAINING: u8 = 13;
 }
 
 /// The types of configuration options.
@@ -94,6 +98,10 @@ pub mod option {
     pub const IP_ADDRESS: u8 = 3;
     /// IPCP: the first resolver (RFC 1877).
     pub const PRIMARY_DNS: u8 = 129;
+    /// IPCP: the first `NetBIOS` name server (RFC 1877).
+    pub const PRIMARY_NBNS: u8 = 130;
+    /// IPCP: the second `NetBIOS` name server (RFC 1877).
+    pub const SECONDARY_NBNS: u8 = 132;
     /// IPCP: the second resolver (RFC 1877).
     pub const SECONDARY_DNS: u8 = 131;
     /// IPV6CP: the low 64 bits of the sender's link-local address.
