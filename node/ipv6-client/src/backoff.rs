@@ -9,7 +9,12 @@ use types::digest::splitmix64;
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    pub(crate) fn bytes(&mut self) -> [u8; 8] {
+    pub(crate) fn transaction_id(&mut self) -> [u8; 3] {
+        let [a, b, c, ..] = self.bytes();
+        [a, b, c]
+    }
+
+    fn bytes(&mut self) -> [u8; 8] {
         self.0 = splitmix64(self.0.wrapping_add(1));
         self.0.to_be_bytes()
     }

@@ -27,7 +27,7 @@ pub enum Event<'a> {
     Timer,
     /// The link has returned, or the router does not answer. The client verifies its router and lease.
     LinkUp,
-    /// An operator asks the client to look for a router and a server again.
+    /// The client must look for a router and a server again: an operator asks for it, or PPPoE has a new session.
     Reconnect,
     /// The client is no longer configured, and releases its lease.
     Close,

@@ -1,5 +1,6 @@
 //! The DHCP client's exchanges and their timers (RFC 8415 §15, §18.2).
 
+mod omission;
 mod replies;
 mod requests;
 
@@ -8,6 +9,7 @@ use core::time::Duration;
 use types::Instant;
 use wire::dhcpv6::{IaKind, Message};
 
+use self::omission::Omission;
 use crate::backoff::Random;
 use crate::{AddressMode, Checkpoint, Error, Settings, State};
 
@@ -15,8 +17,10 @@ use crate::{AddressMode, Checkpoint, Error, Settings, State};
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// The initial timeout of all messages but those that extend a lease.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The default of `SOL_MAX_RT` and `INF_MAX_RT`.
-const DEFAULT_MAX_RT: Duration = Duration::from_hours(1);
+/// The default of `SOL_MAX_RT`, as in RFC 3315 and odhcp6c. With the hour of RFC 8415, IPv6 would return that long after
+/// the provider's server.
+const DEFAULT_SOL_MAX_RT: Duration = Duration::from_mins(2);
+const DEFAULT_INF_MAX_RT: Duration = Duration::from_hours(1);
 const REQ_MAX_RT: Duration = Duration::from_secs(30);
 const REQ_MAX_RC: u32 = 10;
 /// `REN_TIMEOUT`, which equals `REB_TIMEOUT`.
@@ -73,6 +77,7 @@ pub(crate) struct Dhcp {
     /// The delay before the next Solicit, which grows while Requests fail.
     restart_delay: Duration,
     has_requested_address: bool,
+    omission: Omission,
     pub(crate) error: Option<Error>,
 }
 
@@ -104,10 +109,11 @@ impl Dhcp {
             renew_at: None,
             rebind_at: now,
             may_verify_at: now,
-            sol_max_rt: DEFAULT_MAX_RT,
-            inf_max_rt: DEFAULT_MAX_RT,
+            sol_max_rt: DEFAULT_SOL_MAX_RT,
+            inf_max_rt: DEFAULT_INF_MAX_RT,
             restart_delay: Duration::ZERO,
             has_requested_address: false,
+            omission: Omission::default(),
             error: None,
         };
         dhcp.verify(known, now);
@@ -147,6 +153,7 @@ impl Dhcp {
     /// Looks for a server again. The lease stays in use until it expires or a server replaces it.
     pub(crate) fn restart(&mut self, known: &Checkpoint, now: Instant) {
         (self.exchange, self.renew_at) = (None, None);
+        self.omission = Omission::default();
         if known.binding.has_lease() {
             self.start(ExchangeKind::Solicit, None, now);
         }
@@ -161,7 +168,9 @@ impl Dhcp {
     ) -> Option<Vec<u8>> {
         self.start(ExchangeKind::Release, None, now);
         let exchange = self.exchange.take().filter(|_| known.binding.has_lease())?;
-        let frame = exchange.frame(settings, known, now);
+        let mut held = wanted_kinds(settings, known);
+        held.retain(|it| known.binding.lease(*it).is_some());
+        let frame = exchange.frame(&held, settings, known, now);
         known.retain_leases(|_, _| false);
         frame
     }
@@ -210,7 +219,7 @@ impl Dhcp {
         if wanted.is_empty() {
             self.schedule_information_request(known, now);
         } else {
-            self.schedule_lease_request(&wanted, known, now);
+            self.schedule_lease_request(&wanted, settings, known, now);
             self.replace_ended_exchange(now);
         }
         let exchange = self.exchange.as_mut().filter(|it| it.send_at <= now)?;
@@ -234,7 +243,11 @@ impl Dhcp {
         exchange.send_at = now + exchange.timeout;
         exchange.is_answered = false;
         self.has_requested_address = wanted.contains(&IaKind::Address);
-        exchange.frame(settings, known, now)
+        if self.omission.change_after_refusal(known) {
+            // A server may repeat its answer to a transaction that it knows.
+            exchange.transaction_id = self.random.transaction_id();
+        }
+        exchange.frame(&self.omission.apply(wanted), settings, known, now)
     }
 
     fn schedule_information_request(&mut self, known: &Checkpoint, now: Instant) {
@@ -249,15 +262,23 @@ impl Dhcp {
         }
     }
 
-    fn schedule_lease_request(&mut self, wanted: &[IaKind], known: &Checkpoint, now: Instant) {
+    fn schedule_lease_request(
+        &mut self,
+        wanted: &[IaKind],
+        settings: &Settings,
+        known: &Checkpoint,
+        now: Instant,
+    ) {
         if known.binding.has_lease() {
             let needs_address = wanted.contains(&IaKind::Address) && !self.has_requested_address;
             let is_due = needs_address || self.renew_at.is_none_or(|it| it <= now);
             if is_due && self.exchange.is_none() {
+                self.omission.end_if_required(settings);
                 self.start(ExchangeKind::Renew, None, now);
             }
         } else if !matches!(self.state(), Some(State::Soliciting | State::Requesting)) {
             let delay = self.random.up_to(MAX_INITIAL_DELAY);
+            self.omission = Omission::default();
             self.start(ExchangeKind::Solicit, None, now + delay);
         }
     }
@@ -278,10 +299,9 @@ impl Dhcp {
     }
 
     fn start(&mut self, kind: ExchangeKind, offer: Option<Message>, at: Instant) {
-        let [a, b, c, ..] = self.random.bytes();
         self.exchange = Some(Exchange {
             kind,
-            transaction_id: [a, b, c],
+            transaction_id: self.random.transaction_id(),
             started_at: at,
             send_at: at,
             timeout: Duration::ZERO,

@@ -17,3 +17,4 @@ mod properties;
 mod provider;
 mod rfc4861;
 mod rfc8415;
+mod tolerance;

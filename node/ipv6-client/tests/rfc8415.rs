@@ -142,7 +142,7 @@ fn server_failure_keeps_the_lease_and_is_reported_as_plain_text() {
 
 #[test]
 fn valid_sol_max_rt_applies_even_from_a_refusal() {
-    for (option_s, expected) in [(60, 54..=66), (59, 3_240..=3_960)] {
+    for (option_s, expected) in [(60, 54..=66), (59, 108..=132), (3_600, 3_240..=3_960)] {
         let mut line = Line::new(settings(), None);
         line.wait_for(MessageType::SOLICIT);
         line.answer_with(&[refusal(IaKind::Prefix, Status::NO_PREFIX_AVAIL)], |it| {
@@ -185,13 +185,6 @@ fn unusable_offers_are_not_requested() {
         (
             IdentityAssociation {
                 t1_s: 201,
-                ..delegation(PREFIX)
-            },
-            "no prefix",
-        ),
-        (
-            IdentityAssociation {
-                iaid: 2,
                 ..delegation(PREFIX)
             },
             "no prefix",

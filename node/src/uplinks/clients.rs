@@ -121,17 +121,29 @@ impl UplinkClients {
         });
     }
 
-    /// Restarts the IPv6 client from its lease after a change of settings or of session. A provider routes the prefix
-    /// into a new session only after the client has asked for it there.
+    /// Restarts the IPv6 client from its lease after a change of settings or of session.
     fn restart_ipv6_if_changed(&mut self, now: Instant) {
         if self.ipv6.as_ref().map(|(_, it)| it) != self.wanted_ipv6_binding().as_ref() {
+            let old_session = self.ipv6_session_id();
             self.start_ipv6(self.ipv6_checkpoint(now), now);
             self.output.has_state_changed = true;
+            // A provider routes the prefix into a new session only after the client has asked for it there, and may
+            // ignore a Rebind.
+            if self
+                .ipv6_session_id()
+                .is_some_and(|it| Some(it) != old_session)
+            {
+                self.handle_ipv6(ipv6_client::Event::Reconnect, now);
+            }
         }
     }
 
+    fn ipv6_session_id(&self) -> Option<u16> {
+        self.ipv6.as_ref().and_then(|(_, (_, id))| *id)
+    }
+
     fn can_send_ipv6(&self) -> bool {
-        self.plan.pppoe.is_none() || matches!(self.ipv6, Some((_, (_, Some(_)))))
+        self.plan.pppoe.is_none() || self.ipv6_session_id().is_some()
     }
 
     pub(super) fn handle_pppoe(&mut self, event: pppoe::Event<'_>, now: Instant) {

@@ -163,7 +163,7 @@ pub struct Message {
 }
 
 impl Message {
-    /// Parses a UDP payload; `None` if an option is truncated, or a known one has a wrong length.
+    /// Parses a UDP payload; `None` if an option is truncated. A known option with a wrong length is ignored.
     pub fn parse(payload: &[u8]) -> Option<Self> {
         let mut message = Self {
             kind: MessageType(byte_at(payload, 0)?),
@@ -171,28 +171,33 @@ impl Message {
             ..Self::default()
         };
         for (code, body) in split_options(payload.get(4..)?)? {
-            let duid = || DUID_LENGTHS.contains(&body.len()).then(|| body.to_vec());
-            let seconds = || body.try_into().ok().map(u32::from_be_bytes);
-            let association = |kind| IdentityAssociation::parse(kind, body);
-            match code {
-                OPTION_CLIENT_ID => message.client_id = duid()?,
-                OPTION_SERVER_ID => message.server_id = duid()?,
-                OPTION_IA_NA => message.associations.push(association(IaKind::Address)?),
-                OPTION_IA_PD => message.associations.push(association(IaKind::Prefix)?),
-                OPTION_REQUEST => message.requested_options = parse_list(body, u16::from_be_bytes)?,
-                OPTION_PREFERENCE => message.preference = u8::from_be_bytes(body.try_into().ok()?),
-                OPTION_ELAPSED_TIME => {
-                    message.elapsed_cs = Some(u16::from_be_bytes(body.try_into().ok()?));
-                }
-                OPTION_STATUS => message.status = Status::parse(body)?,
-                OPTION_RESOLVERS => message.resolvers = parse_list(body, Ipv6Addr::from_octets)?,
-                OPTION_REFRESH_TIME => message.refresh_time_s = Some(seconds()?),
-                OPTION_SOL_MAX_RT => message.sol_max_rt_s = Some(seconds()?),
-                OPTION_INF_MAX_RT => message.inf_max_rt_s = Some(seconds()?),
-                _ => {}
-            }
+            let _invalid_options_are_ignored = message.add_option(code, body);
         }
         Some(message)
+    }
+
+    fn add_option(&mut self, code: u16, body: &[u8]) -> Option<()> {
+        let duid = || DUID_LENGTHS.contains(&body.len()).then(|| body.to_vec());
+        let seconds = || body.try_into().ok().map(u32::from_be_bytes);
+        let association = |kind| IdentityAssociation::parse(kind, body);
+        match code {
+            OPTION_CLIENT_ID => self.client_id = duid()?,
+            OPTION_SERVER_ID => self.server_id = duid()?,
+            OPTION_IA_NA => self.associations.push(association(IaKind::Address)?),
+            OPTION_IA_PD => self.associations.push(association(IaKind::Prefix)?),
+            OPTION_REQUEST => self.requested_options = parse_list(body, u16::from_be_bytes)?,
+            OPTION_PREFERENCE => self.preference = u8::from_be_bytes(body.try_into().ok()?),
+            OPTION_ELAPSED_TIME => {
+                self.elapsed_cs = Some(u16::from_be_bytes(body.try_into().ok()?))
+            }
+            OPTION_STATUS => self.status = Status::parse(body)?,
+            OPTION_RESOLVERS => self.resolvers = parse_list(body, Ipv6Addr::from_octets)?,
+            OPTION_REFRESH_TIME => self.refresh_time_s = Some(seconds()?),
+            OPTION_SOL_MAX_RT => self.sol_max_rt_s = Some(seconds()?),
+            OPTION_INF_MAX_RT => self.inf_max_rt_s = Some(seconds()?),
+            _ => {}
+        }
+        Some(())
     }
 
     /// Encodes the message as a UDP payload.
@@ -244,11 +249,11 @@ impl IdentityAssociation {
                 })
             };
             match (kind, code) {
-                (IaKind::Address, OPTION_IA_ADDRESS) => leases.push(lease(0, 128, 16)?),
+                (IaKind::Address, OPTION_IA_ADDRESS) => leases.extend(lease(0, 128, 16)),
                 (IaKind::Prefix, OPTION_IA_PREFIX) => {
-                    leases.push(lease(9, byte_at(option, 8)?, 0)?);
+                    leases.extend(byte_at(option, 8).and_then(|length| lease(9, length, 0)));
                 }
-                (_, OPTION_STATUS) => status = Status::parse(option)?,
+                (_, OPTION_STATUS) => status = Status::parse(option).unwrap_or(status),
                 _ => {}
             }
         }

@@ -11,6 +11,7 @@ use crate::{IpPacket, Payload};
 pub(crate) const ROUTER_ADVERTISEMENT: u8 = 134;
 pub(crate) const OPTION_PREFIX: u8 = 3;
 pub(crate) const OPTION_MTU: u8 = 5;
+const OPTION_ROUTE: u8 = 24;
 pub(crate) const OPTION_RDNSS: u8 = 25;
 pub(crate) const FLAG_ON_LINK: u8 = 0x80;
 pub(crate) const FLAG_AUTONOMOUS: u8 = 0x40;
@@ -23,7 +24,7 @@ const HEADER_LEN: usize = 16;
 pub struct Advertisement {
     /// The sender's link-local address.
     pub router: Ipv6Addr,
-    /// How long the sender is a default router, in seconds.
+    /// How long the sender is a default router, in seconds: by the header, or by a route to `::/0` if that lasts longer.
     pub router_lifetime_s: u16,
     /// The default router preference: -1 is low, 0 medium and 1 high.
     pub preference: i8,
@@ -110,6 +111,10 @@ impl Advertisement {
                     valid_lifetime_s: be32(option, 4)?,
                     preferred_lifetime_s: be32(option, 8)?,
                 });
+            }
+            [OPTION_ROUTE, 1..=3] if byte_at(option, 2)? == 0 => {
+                let lifetime_s = u16::try_from(be32(option, 4)?).unwrap_or(u16::MAX);
+                self.router_lifetime_s = self.router_lifetime_s.max(lifetime_s);
             }
             [OPTION_RDNSS, units] if units % 2 == 1 => {
                 let lifetime_s = be32(option, 4)?;

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use types::{DropReason, Instant};
 use wire::dhcpv6::{IaKind, IdentityAssociation, Message, MessageType, Status};
 
+use super::omission::names_lease;
 use super::{Dhcp, ExchangeKind, INITIAL_TIMEOUT, RETRY_INTERVAL, wanted_kinds};
 use crate::checkpoint::{Lease, MAX_ENTRIES, seconds};
 use crate::{AddressMode, Checkpoint, Error, Settings};
@@ -27,12 +28,9 @@ impl Dhcp {
         now: Instant,
     ) -> Result<bool, DropReason> {
         let exchange = self.exchange.as_mut().filter(|it| {
-            let answer = if it.kind == ExchangeKind::Solicit {
-                MessageType::ADVERTISE
-            } else {
-                MessageType::REPLY
-            };
-            message.kind == answer
+            // A server that assumes Rapid Commit answers a Solicit with a Reply, which counts as an offer.
+            (message.kind == MessageType::REPLY
+                || message.kind == MessageType::ADVERTISE && it.kind == ExchangeKind::Solicit)
                 && message.transaction_id == it.transaction_id
                 && message.client_id == settings.duid
                 && it.server_id(known).is_none_or(|id| id == message.server_id)
@@ -70,7 +68,7 @@ impl Dhcp {
     }
 
     /// Keeps the best Advertise. The Request follows at the first timeout, or at once if that has passed or the server
-    /// has the highest preference.
+    /// has the highest preference or granted the current lease.
     fn consider_offer(
         &mut self,
         settings: &Settings,
@@ -84,8 +82,7 @@ impl Dhcp {
             lease.filter(|_| wanted.contains(&kind)).map(|it| it.prefix)
         };
         if wanted.iter().all(|it| offered(&message, *it).is_none()) {
-            self.error = missing_lease_error(&message, settings, known);
-            return;
+            return self.record_useless_offer(settings, known, &message);
         }
         let rank = |it: &Message| {
             let (prefix, address) = (offered(it, IaKind::Prefix), offered(it, IaKind::Address));
@@ -97,7 +94,9 @@ impl Dhcp {
             )
         };
         if let Some(exchange) = &mut self.exchange {
-            if exchange.transmissions > 1 || message.preference == u8::MAX {
+            let is_known =
+                known.binding.has_lease() && message.server_id == known.binding.server_id;
+            if exchange.transmissions > 1 || message.preference == u8::MAX || is_known {
                 exchange.send_at = now;
             }
             if exchange
@@ -105,9 +104,26 @@ impl Dhcp {
                 .as_ref()
                 .is_none_or(|it| rank(it) < rank(&message))
             {
+                self.omission.follow_offer(&message, &wanted);
                 exchange.offer = Some(message);
             }
         }
+    }
+
+    fn record_useless_offer(&mut self, settings: &Settings, known: &Checkpoint, message: &Message) {
+        let wanted = wanted_kinds(settings, known);
+        if self.exchange.as_ref().is_some_and(|it| it.offer.is_some()) {
+            return;
+        }
+        if wanted.len() > 1 && wanted.iter().all(|it| !names_lease(message, *it)) {
+            self.omission.record_refusal();
+            // Neither answer says anything about the prefix.
+            match (self.omission.kind(), message.status.code) {
+                (None, Status::NO_ADDRS_AVAIL) | (Some(IaKind::Prefix), _) => return,
+                _ => {}
+            }
+        }
+        self.error = missing_lease_error(message, settings, known);
     }
 
     /// Applies the Reply to a Request, Renew or Rebind, and returns whether it has a usable lease.
@@ -125,6 +141,16 @@ impl Dhcp {
             reply.status.code == code
                 || association(&reply, kind, settings).is_some_and(|it| it.status.code == code)
         };
+        let is_refused_whole = self.omission.apply(wanted.clone()).len() > 1
+            && wanted.iter().all(|it| !names_lease(&reply, *it))
+            && matches!(
+                reply.status.code,
+                Status::NO_ADDRS_AVAIL | Status::NO_PREFIX_AVAIL
+            );
+        if is_refused_whole {
+            self.omission.record_refusal();
+            return false;
+        }
         self.error = missing_lease_error(&reply, settings, known);
         let mut granted = Vec::new();
         for &kind in &wanted {
@@ -199,16 +225,17 @@ impl Dhcp {
     }
 }
 
-/// The client's identity association in `message`, unless its T1 exceeds its T2 (RFC 8415 §21.4, §21.21).
+/// The client's identity association in `message`, unless its T1 exceeds its T2 (RFC 8415 §21.4, §21.21). Like odhcp6c,
+/// the client also accepts a prefix under another IAID.
 fn association<'a>(
     message: &'a Message,
     kind: IaKind,
     settings: &Settings,
 ) -> Option<&'a IdentityAssociation> {
-    let mut all = message.associations.iter();
-    all.find(|it| {
-        it.kind == kind && it.iaid == settings.iaid && (it.t2_s == 0 || it.t1_s <= it.t2_s)
-    })
+    let all = message.associations.iter();
+    let valid = all.filter(|it| it.kind == kind && (it.t2_s == 0 || it.t1_s <= it.t2_s));
+    let best = valid.min_by_key(|it| it.iaid != settings.iaid);
+    best.filter(|it| it.iaid == settings.iaid || kind == IaKind::Prefix)
 }
 
 /// The one lease of `kind` that the client would use. It prefers one that is not deprecated, then a global one, and
@@ -245,7 +272,7 @@ pub(super) fn best_lease(
 }
 
 /// Whether the lack of a wanted lease is an error. Many providers set the M flag and assign only a prefix.
-fn is_required(kind: IaKind, settings: &Settings) -> bool {
+pub(super) fn is_required(kind: IaKind, settings: &Settings) -> bool {
     kind == IaKind::Prefix
         || settings.address_mode == AddressMode::Dhcp
         || !settings.requests_prefix

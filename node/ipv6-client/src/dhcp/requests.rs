@@ -11,12 +11,13 @@ use wire::dhcpv6::{
 };
 
 use super::replies::best_lease;
-use super::{Exchange, ExchangeKind, wanted_kinds};
+use super::{Exchange, ExchangeKind};
 use crate::{Checkpoint, Settings};
 
 impl Exchange {
     pub(super) fn frame(
         &self,
+        kinds: &[IaKind],
         settings: &Settings,
         known: &Checkpoint,
         now: Instant,
@@ -33,8 +34,6 @@ impl Exchange {
             ),
             ExchangeKind::Release => (MessageType::RELEASE, Vec::new()),
         };
-        let mut kinds = wanted_kinds(settings, known);
-        kinds.retain(|it| self.kind != ExchangeKind::Release || known.binding.lease(*it).is_some());
         let associations = kinds
             .iter()
             .map(|it| self.association(*it, settings, known));
