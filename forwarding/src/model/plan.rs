@@ -301,7 +301,13 @@ impl Topology {
             let port = PortIndex(index);
             by_giid.insert(interface.giid, port);
             for address in &interface.addresses {
-                insert_interface_address(&mut addresses, interface, port, address);
+                // A PPPoE uplink that shares its address with an inner interface keeps it, because NAT uses its ports.
+                let owner = addresses
+                    .get(&address.ip)
+                    .and_then(|it: &OwnAddress| plan.interfaces.get(it.port.0));
+                if address.ip.is_ipv6() || !owner.is_some_and(|it| it.encapsulation.is_pppoe()) {
+                    insert_interface_address(&mut addresses, interface, port, address);
+                }
                 broadcasts.extend(broadcast_of(address));
             }
             insert_pool_addresses(&mut addresses, &plan, interface, port);

@@ -58,10 +58,18 @@ impl Topology {
     }
 
     /// Looks up `address` among the router's own addresses, scoping an IPv6 link-local one to `interface`. Several
-    /// interfaces can have the same link-local address, and one interface's can belong to a neighbour on another.
+    /// interfaces can have the same link-local address, and one interface's can belong to a neighbour on another. An
+    /// address that `interface` shares with a PPPoE uplink counts as its own.
     pub fn own_address_on(&self, interface: &Interface, address: IpAddr) -> Option<OwnAddress> {
         if !is_link_local_v6(address) {
-            return self.own_address(address);
+            let mut own = self.own_address(address)?;
+            let is_on_pppoe = self
+                .interface(own.port)
+                .is_some_and(|it| it.plan.encapsulation.is_pppoe());
+            if is_on_pppoe && interface.plan.addresses.iter().any(|it| it.ip == address) {
+                own.port = interface.port;
+            }
+            return Some(own);
         }
         let mut addresses = interface.plan.addresses.iter();
         let found = addresses.find(|it| it.ip == address || it.utility == Some(address))?;

@@ -103,7 +103,10 @@ impl HostServices {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;
                 }
-            } else if service
+                // A PPPoE uplink and an inner interface can have the same address.
+                continue;
+            }
+            if service
                 .access_policy
                 .allows_sender(candidate.tenant, flow.src.ip)
             {

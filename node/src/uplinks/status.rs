@@ -71,7 +71,7 @@ impl UplinkStatus {
             .iter()
             .all(|it| it.interface.ip != assigned);
         is_unused.then(|| {
-            format!("the provider assigned {assigned}, which is in the subnet of another interface")
+            format!("the provider assigned {assigned}, which belongs to another interface or to one of its hosts")
         })
     }
 
