@@ -22,6 +22,13 @@ const REMOVED_OPTION_ADVERTISE_TIME: Duration = Duration::from_hours(2);
 /// How long a router lifetime of 0 is advertised: enough for three advertisements.
 const FINAL_ADVERTISEMENTS_DURATION: Duration = Duration::from_secs(12);
 
+/// The time between an advertisement with deprecated and preferred prefixes, and its repetition with only the latter.
+///
+/// Linux marks the address of every advertised prefix as preferred, and leaves it to a background task to deprecate it
+/// again. With several prefixes, that task can miss one, and the host then sends from the deprecated address until the
+/// next advertisement. The repetition runs the task again.
+const PREFERRED_PREFIX_REPEAT_DELAY: Duration = Duration::from_millis(10);
+
 /// The IPv6 router advertisement settings of an interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct AdvertiserPlan {
@@ -86,6 +93,8 @@ pub struct Advertiser {
     next_multicast: Instant,
     earliest_multicast: Instant,
     replies: Vec<(HostAddresses, Instant)>,
+    /// The receivers that are due a repetition of the preferred prefixes.
+    repeats: Vec<(HostAddresses, Instant)>,
 }
 
 impl Advertiser {
@@ -100,6 +109,7 @@ impl Advertiser {
             next_multicast: Instant::START,
             earliest_multicast: Instant::START,
             replies: Vec::new(),
+            repeats: Vec::new(),
         }
     }
 
@@ -168,7 +178,7 @@ impl Advertiser {
 
     /// When the next frame is due, or the final advertisements end.
     pub fn next_deadline(&self, is_active: bool) -> Option<Instant> {
-        let replies = self.replies.iter().map(|(_, at)| *at);
+        let replies = self.replies.iter().chain(&self.repeats).map(|(_, at)| *at);
         let frames = replies.chain(is_active.then_some(self.next_multicast));
         frames.chain(self.stops_at).min()
     }
@@ -178,7 +188,14 @@ impl Advertiser {
         self.withdrawn.retain(|(_, until)| now < *until);
         if !is_active {
             self.replies.clear();
+            self.repeats.clear();
             return self.restart_initial_burst();
+        }
+        let repeats: Vec<_> = self.repeats.extract_if(.., |(_, at)| *at <= now).collect();
+        for (receiver, _) in repeats {
+            let mut contents = self.contents(now);
+            contents.prefixes.retain(|it| it.preferred_lifetime_s > 0);
+            router_advertisement(self.plan.source, receiver, &contents, &mut send);
         }
         let due = self.replies.extract_if(.., |(_, at)| *at <= now);
         let mut receivers: Vec<_> = due.map(|(host, _)| host).collect();
@@ -206,15 +223,31 @@ impl Advertiser {
         self.next_multicast = self.earliest_multicast;
     }
 
-    fn advertise(&self, to: HostAddresses, now: Instant, mut send: impl FnMut(&[u8])) {
-        let (source, mut contents) = (self.plan.source, self.plan.advertisement.clone());
+    fn advertise(&mut self, to: HostAddresses, now: Instant, mut send: impl FnMut(&[u8])) {
+        let (source, contents) = (self.plan.source, self.contents(now));
+        router_advertisement(source, to, &contents, &mut send);
+        let prefixes = contents.prefixes.iter();
+        let preferred = prefixes.filter(|it| it.preferred_lifetime_s > 0).count();
+        if (1..contents.prefixes.len()).contains(&preferred) {
+            self.repeats.push((to, now + PREFERRED_PREFIX_REPEAT_DELAY));
+        }
+        for (item, _) in &self.withdrawn {
+            if let AdvertisedItem::Router(ip) = *item {
+                let old = HostAddresses { ip, ..source };
+                router_advertisement(old, to, &self.plan.final_advertisement(), &mut send);
+            }
+        }
+    }
+
+    /// The planned contents within the lifetimes of the leases, followed by the withdrawn options.
+    fn contents(&self, now: Instant) -> RouterAdvertisement {
+        let mut contents = self.plan.advertisement.clone();
         for lease in &self.leases {
             lease.limit_lifetimes(&mut contents, now);
         }
-        let mut old_sources = Vec::new();
         for (item, _) in &self.withdrawn {
             match item.clone() {
-                AdvertisedItem::Router(ip) => old_sources.push(HostAddresses { ip, ..source }),
+                AdvertisedItem::Router(_) => {}
                 AdvertisedItem::Prefix(network, length) => {
                     contents.prefixes.push(PrefixInformation {
                         network,
@@ -232,10 +265,7 @@ impl Advertiser {
                 AdvertisedItem::SearchDomain(name) => contents.search_domains.push((name, 0)),
             }
         }
-        router_advertisement(source, to, &contents, &mut send);
-        for old in old_sources {
-            router_advertisement(old, to, &self.plan.final_advertisement(), &mut send);
-        }
+        contents
     }
 }
 
@@ -351,6 +381,25 @@ mod tests {
         let old = &frames[0][PREFIX_FRAME_OFFSET + 32..];
         assert_eq!((&old[4..12], old[21]), (&[0; 8][..], 1));
         assert_eq!(frames.last().unwrap().len(), PREFIX_FRAME_OFFSET + 32);
+    }
+
+    #[test]
+    fn each_advertisement_of_a_deprecated_prefix_is_soon_repeated_without_it() {
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
+        advertiser.update(plan_with_prefix(2), at_second(0));
+        advertiser.on_solicitation(numbered_host(2), at_second(0));
+        let (_, complete) = poll_each_second(&mut advertiser, true, 1..2);
+        let due = at_second(1) + PREFERRED_PREFIX_REPEAT_DELAY;
+        assert_eq!(advertiser.next_deadline(true), Some(due));
+        let (_, repeated) = poll_each_second(&mut advertiser, true, 2..4);
+        assert_eq!((complete.len(), repeated.len()), (2, 2));
+        for (complete, repeated) in complete.iter().zip(&repeated) {
+            assert_eq!(repeated[..6], complete[..6]);
+            assert_eq!(
+                repeated[PREFIX_FRAME_OFFSET..],
+                complete[PREFIX_FRAME_OFFSET..][..32]
+            );
+        }
     }
 
     #[test]
