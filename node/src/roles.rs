@@ -90,6 +90,12 @@ impl GroupRoles {
         self.highest_active_epoch().is_some()
     }
 
+    /// Whether this node is certain, for every group in which it is active, that it has not missed an active peer.
+    pub(crate) fn is_established(&self) -> bool {
+        let mut active = self.iter().filter(|role| role.is_active());
+        active.all(|role| role.vrrp_handle.status().standing == vrrp::Standing::Established)
+    }
+
     /// Whether this node is active for the first redundancy group, which routing follows.
     pub(crate) fn is_active_for_first_group(&self) -> bool {
         let gate = self.gates.for_group(GroupId::First);

@@ -11,6 +11,7 @@
 
 mod actor;
 mod clients;
+mod dial_hold;
 mod file;
 mod plan;
 mod records;
@@ -33,6 +34,7 @@ use self::status::UplinkStatus;
 use crate::configuration::reconcile::UplinkChannels;
 use crate::configuration::running::RunningConfig;
 use crate::process::site::NodeIdentity;
+use crate::roles::GroupRoles;
 
 /// The capacity of the actor's command queue. Senders wait while it is full.
 const COMMAND_QUEUE_CAPACITY: usize = 8;
@@ -51,7 +53,7 @@ pub(crate) struct UplinksContext {
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    pub(crate) role_changes: watch::Receiver<()>,
+    pub(crate) roles: GroupRoles,
     pub(crate) is_gateway_dead: Box<dyn Fn(Hop) -> bool + Send + Sync>,
 }
 

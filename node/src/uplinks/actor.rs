@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use types::{DropReason, Giid, Hop, Instant};
 
 use super::clients::UplinkClients;
+use super::dial_hold::DialHold;
 use super::plan::{self, Attachment, UplinkPlan};
 use super::records::{Record, Records};
 use super::status::{ClientReport, UplinkStatus};
@@ -43,7 +44,10 @@ pub(super) enum Message {
 /// An uplink on which this node is active.
 struct ActiveUplink {
     clients: UplinkClients,
+    dial_hold: DialHold,
     had_link: bool,
+    /// The number of IP packets that PPPoE had received at the last check.
+    pppoe_packets: Option<u64>,
     next_verification_at: Instant,
     restart_at: Option<Instant>,
 }
@@ -79,10 +83,14 @@ impl Actor for UplinksActor {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let timers = self
-            .active
-            .values()
-            .flat_map(|it| [it.clients.next_deadline(), Some(self.next_link_check_at)]);
+        let timers = self.active.values().flat_map(|it| {
+            let link_check = Some(self.next_link_check_at);
+            [
+                it.clients.next_deadline(),
+                it.dial_hold.next_deadline(),
+                link_check,
+            ]
+        });
         timers.flatten().min()
     }
 
@@ -124,7 +132,7 @@ impl UplinksActor {
         let mut actor = Self {
             inputs: WatchedInputs::default()
                 .with(ctx.running.clone())
-                .with(ctx.role_changes.clone())
+                .with(ctx.roles.subscribe_to_changes())
                 .with(punt.topology_changes()),
             pppoe_frames: punt.subscribe_to_local_packets(PuntService::Pppoe),
             ipv6_frames: punt.subscribe_to_local_packets(PuntService::Ipv6Client),
@@ -182,7 +190,9 @@ impl UplinksActor {
             let kept = running.remove(giid).filter(|it| !needs_restart(it));
             let mut uplink = kept.unwrap_or_else(|| ActiveUplink {
                 clients: UplinkClients::new(plan.clone(), record.state_at(now), now),
+                dial_hold: DialHold::default(),
                 had_link: true,
+                pppoe_packets: None,
                 next_verification_at: now + DEAD_ROUTER_VERIFICATION_INTERVAL,
                 restart_at: None,
             });
@@ -197,9 +207,11 @@ impl UplinksActor {
         match message {
             Message::InputChanged => {}
             Message::PppoeFrame(punted) => match self.active.get_mut(&punted.interface) {
-                Some(it) => it
-                    .clients
-                    .handle_pppoe(pppoe::Event::Frame(&punted.frame), now),
+                Some(it) => {
+                    it.dial_hold.on_received(&punted.frame, now);
+                    it.clients
+                        .handle_pppoe(pppoe::Event::Frame(&punted.frame), now);
+                }
                 None => self.punt.count_drop(DropReason::Standby),
             },
             Message::Ipv6Frame(punted) => match self.active.get_mut(&punted.interface) {
@@ -262,10 +274,25 @@ impl UplinksActor {
         has_closed_any
     }
 
-    /// Makes the clients verify their state when a link returns, and while an IPv6 router is dead.
+    /// Tells the PPPoE clients of received packets. Makes the clients verify their state when a link returns, and while
+    /// an IPv6 router is dead.
     fn check_links(&mut self, now: Instant) {
         let leases = self.snapshots.leases.get();
         for (&interface, uplink) in &mut self.active {
+            if uplink.clients.plan().pppoe.is_some() {
+                let count = self
+                    .ctx
+                    .data_plane
+                    .interfaces()
+                    .received_pppoe_packets(interface);
+                if uplink
+                    .pppoe_packets
+                    .replace(count)
+                    .is_some_and(|old| old < count)
+                {
+                    uplink.clients.handle_pppoe(pppoe::Event::Traffic, now);
+                }
+            }
             let has_link = crate::dhcp::has_link(&self.ctx.data_plane, interface);
             let has_returned = !std::mem::replace(&mut uplink.had_link, has_link) && has_link;
             if has_returned {
@@ -287,10 +314,12 @@ impl UplinksActor {
 
     /// Runs the timers that are due, sends the clients' frames and records their state.
     fn run_clients(&mut self, now: Instant) {
-        for (giid, ActiveUplink { clients, .. }) in &mut self.active {
+        let is_established = self.ctx.roles.is_established();
+        for (giid, uplink) in &mut self.active {
+            let clients = &mut uplink.clients;
             clients.run_due_timers(now);
             let output = clients.take_output();
-            for frame in output.frames {
+            for frame in uplink.dial_hold.release(output.frames, is_established, now) {
                 self.punt.send_frame(*giid, &frame);
             }
             for reason in output.drops {

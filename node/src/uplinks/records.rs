@@ -36,6 +36,11 @@ impl Version {
             node: node.0.into(),
         }
     }
+
+    /// Whether the provider has confirmed a change between `other` and this version.
+    const fn is_confirmed_after(self, other: Self) -> bool {
+        self.counter.saturating_sub(other.counter) > CONFIRMED_VERSION_STEP / 2
+    }
 }
 
 /// What a node needs to continue the clients of one uplink. The file and the peer's messages contain it.
@@ -100,13 +105,15 @@ impl Record {
     /// Merges the peer's copy into that of `node`. Returns whether the state was replaced.
     ///
     /// A standby takes the active node's confirmed state whatever its version, so after two active nodes the winner's session
-    /// stays. An active node takes a standby's newer state only until the provider has confirmed its own, as after
-    /// a start with an outdated file.
+    /// stays. An active node takes a standby's state only if the provider has confirmed it later than its own, as after
+    /// a start with an outdated file. What a node gave up while its port was blocked is thus never taken.
     pub(super) fn merge(&mut self, theirs: Self, node: NodeId, now: Instant) -> bool {
         let (own_version, their_version) = (self.state.version, theirs.state.version);
         let is_replaced = match (self.is_active, theirs.is_active) {
             (true, true) => false,
-            (true, false) => their_version > own_version && !self.reports.is_confirmed(),
+            (true, false) => {
+                their_version.is_confirmed_after(own_version) && !self.reports.is_confirmed()
+            }
             (false, true) if theirs.reports.is_confirmed() => their_version != own_version,
             (false, _) => their_version > own_version,
         };
@@ -261,11 +268,24 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn unconfirmed_active_node_takes_only_a_newer_state() {
+    fn unconfirmed_active_node_takes_only_a_state_that_the_provider_confirmed_later() {
         let mut active = active_record(NODE_A, 3, false);
         assert!(!active.merge(standby_record(NODE_B, 2), NODE_A, Instant::START));
-        assert!(active.merge(standby_record(NODE_B, 4), NODE_A, Instant::START));
-        assert_eq!(active.state, standby_record(NODE_B, 4).state);
+        let dialled = standby_record(NODE_B, 3 + CONFIRMED_VERSION_STEP);
+        assert!(active.merge(dialled.clone(), NODE_A, Instant::START));
+        assert_eq!(active.state, dialled.state);
+    }
+
+    #[test]
+    fn what_a_node_gave_up_behind_a_blocked_port_is_replaced_on_both_nodes() {
+        let (mut active, mut blocked) =
+            (active_record(NODE_A, 3, false), standby_record(NODE_B, 9));
+        assert!(!active.merge(blocked.clone(), NODE_A, Instant::START));
+        assert!(blocked.merge(active.clone(), NODE_B, Instant::START));
+        assert_eq!(
+            blocked.state.last_pppoe_resolvers,
+            [Ipv4Addr::new(192, 0, 2, 1)]
+        );
     }
 
     #[test]

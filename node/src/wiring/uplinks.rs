@@ -21,7 +21,7 @@ pub(super) fn start(
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),
         running: running.clone(),
-        role_changes: parts.roles.subscribe_to_changes(),
+        roles: parts.roles.clone(),
         is_gateway_dead: Box::new(move |hop| {
             routing.get().routing.next_hops.dead_gateways.contains(&hop)
         }),
