@@ -26,7 +26,9 @@ use crate::observation::json_items;
 use crate::plan::giid_of_device;
 use crate::vty::{Vty, VtyError, connect_in_directory};
 
-pub(crate) const DATA_PLANE_SOCKET_NAME: &str = "bfdd-data-plane.sock";
+/// The only name that Ubuntu's AppArmor profile permits. Before FRR 10.2, bfdd first creates an unused control socket
+/// with this name, and then replaces it.
+pub(crate) const DATA_PLANE_SOCKET_NAME: &str = "bfdd.sock";
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of failures that may wait for bfdd. OSPF's dead interval detects any further ones.
 const FAILURE_QUEUE_CAPACITY: usize = 1_024;
@@ -92,6 +94,8 @@ async fn serve_connection(
     session_ids: &watch::Sender<BTreeMap<InterfaceAndAddress, u32>>,
     failures: &mut Mailbox<InterfaceAndAddress>,
 ) -> Result<(), VtyError> {
+    // bfdd opens its vty after it has replaced the control socket.
+    Vty::open(socket_dir, Daemon::Bfd).await?;
     let mut stream = connect_in_directory(socket_dir, DATA_PLANE_SOCKET_NAME).await?;
     let (mut received, mut may_have_changed) = (Vec::new(), true);
     loop {

@@ -1,4 +1,6 @@
 //! FRR's daemons, with their files and command lines.
+//!
+//! Ubuntu's AppArmor profiles permit a daemon only `/etc/frr/NAME.conf`, `/etc/frr/frr.conf` and `/run/frr/NAME.pid`.
 
 use core::fmt;
 use std::io::{self, Write as _};
@@ -12,7 +14,7 @@ use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
 use crate::bfdd_link::DATA_PLANE_SOCKET_NAME;
-use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_TMPFS_DIR, SOCKET_DIR};
+use crate::namespace::{CONFIG_DIR, DaemonUser, SOCKET_DIR};
 
 pub(crate) const SUPERVISION_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(30),
@@ -128,14 +130,13 @@ pub(crate) fn prepare_command(
         let reason = "the kernel has no multicast routing (CONFIG_IP_MROUTE)";
         return Err(io::Error::other(reason));
     }
-    // mgmtd has no -f option. It would also read the files of zebra and staticd if they were beside its own.
-    let directory = if daemon == Daemon::Mgmt {
-        CONFIG_DIR
+    // mgmtd has no -f option, and would take zebra.conf for a part of its own configuration.
+    let configuration = if has_mgmtd && daemon == Daemon::Zebra {
+        format!("{CONFIG_DIR}/frr.conf")
     } else {
-        PRIVATE_TMPFS_DIR
+        format!("{CONFIG_DIR}/{daemon}.conf")
     };
-    let configuration = format!("{directory}/{daemon}.conf");
-    let pid = format!("{PRIVATE_TMPFS_DIR}/{daemon}.pid");
+    let pid = format!("{SOCKET_DIR}/{daemon}.pid");
     // Remove the files first: another daemon may have created a symbolic link here, and the previous process may still
     // hold its lock.
     for file in [&configuration, &pid] {
@@ -147,11 +148,11 @@ pub(crate) fn prepare_command(
     fchown(&file, None, Some(group))?;
     file.write_all(text.as_bytes())?;
     if daemon == Daemon::Mgmt {
-        // mgmtd logs two errors for each of these files that is missing.
+        // mgmtd logs two errors for each of these files that is missing. An FRR without mgmtd may have left some.
         for backend in ["zebra", "ripd", "ripngd", "staticd"] {
-            if let Ok(empty) = options.open(format!("{CONFIG_DIR}/{backend}.conf")) {
-                fchown(&empty, None, Some(group))?;
-            }
+            let path = format!("{CONFIG_DIR}/{backend}.conf");
+            let _may_be_absent = std::fs::remove_file(&path);
+            fchown(options.open(path)?, None, Some(group))?;
         }
     }
     let mut command = Command::new(program);

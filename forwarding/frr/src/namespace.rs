@@ -13,7 +13,6 @@ pub const NAMESPACE_THREAD_NAME: &str = "frr-namespace";
 /// The directory of the daemons' sockets inside FRR's mount namespace. A directory of the node is bind-mounted here.
 pub(crate) const SOCKET_DIR: &str = "/run/frr";
 /// A tmpfs that only FRR's namespace sees. It holds the configuration files, which contain passwords.
-pub(crate) const PRIVATE_TMPFS_DIR: &str = "/run";
 pub(crate) const CONFIG_DIR: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
 pub(crate) const STATE_DIR: &str = "/var/lib/frr";
@@ -40,11 +39,11 @@ fn mount_private_dirs(home: &Path) -> io::Result<()> {
     let none = None::<&str>;
     // The working directory is now private to this thread. It keeps `home` reachable even if the next mounts hide it.
     std::env::set_current_dir(home)?;
-    let optional = [CONFIG_DIR, STATE_DIR].into_iter();
-    let installed = optional.filter(|it| Path::new(it).is_dir());
-    for directory in [PRIVATE_TMPFS_DIR, "/var/tmp"].into_iter().chain(installed) {
-        mount_tmpfs(directory, "mode=1777")?;
+    for directory in ["/run", "/var/lib", CONFIG_DIR] {
+        mount_tmpfs(directory, "mode=755")?;
     }
+    mount_tmpfs("/var/tmp", "mode=1777")?;
+    std::fs::create_dir(STATE_DIR)?;
     std::fs::create_dir(SOCKET_DIR)?;
     mount(Some("."), SOCKET_DIR, none, MsFlags::MS_BIND, none)?;
     std::env::set_current_dir(SOCKET_DIR)
@@ -56,15 +55,16 @@ fn choose_daemon_user() -> io::Result<DaemonUser> {
     std::fs::set_permissions(SOCKET_DIR, PermissionsExt::from_mode(0o700))?;
     if let (Ok(Some(user)), Ok(Some(group))) = (User::from_name("frr"), Group::from_name("frr")) {
         let (owner, group) = (user.uid.as_raw(), group.gid.as_raw());
-        match chown(SOCKET_DIR, Some(owner), Some(group)) {
+        let give = |directory| chown(directory, Some(owner), Some(group));
+        match give(SOCKET_DIR).and_then(|()| give(STATE_DIR)) {
             Ok(()) => return Ok(("frr", group)),
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
             Err(error) => return Err(error),
         }
     }
     // The daemons require their user to be in the `frrvty` group, which also owns their sockets.
-    let (groups, none) = (Path::new(PRIVATE_TMPFS_DIR).join("group"), None::<&str>);
-    std::fs::write(&groups, "root:x:0:\nfrrvty:x:0:root\n")?;
-    mount(Some(&groups), "/etc/group", none, MsFlags::MS_BIND, none)?;
+    let (groups, none) = ("/run/group", None::<&str>);
+    std::fs::write(groups, "root:x:0:\nfrrvty:x:0:root\n")?;
+    mount(Some(groups), "/etc/group", none, MsFlags::MS_BIND, none)?;
     Ok(("root", 0))
 }

@@ -108,7 +108,7 @@ impl GracefulRestart {
                 "no neighbour acknowledged a graceful restart; {daemon} starts normally"
             );
         }
-        let write = move || write_restart_state(daemon, state);
+        let write = move || write_restart_state(daemon, state.as_deref());
         if let Err(error) = namespace.run(write).await {
             tracing::warn!(%error, "cannot write the restart state of {daemon}");
         }
@@ -117,15 +117,19 @@ impl GracefulRestart {
     }
 }
 
-fn write_restart_state(daemon: Daemon, state: Option<String>) -> io::Result<()> {
-    // FRR 10 reads the older file only if its own is missing.
-    let path = format!("{SOCKET_DIR}/{daemon}-gr.json");
-    for old in [&path, &format!("{STATE_DIR}/{daemon}.json")] {
-        let _may_be_absent = std::fs::remove_file(old);
+fn write_restart_state(daemon: Daemon, state: Option<&str>) -> io::Result<()> {
+    // The first file is FRR 10's, whose AppArmor profiles forbid reading the second.
+    for path in [
+        format!("{STATE_DIR}/{daemon}.json"),
+        format!("{SOCKET_DIR}/{daemon}-gr.json"),
+    ] {
+        let _may_be_absent = std::fs::remove_file(&path);
+        if let Some(state) = state {
+            let mut file = File::create_new(path)?;
+            // The daemon rewrites the file. Other users cannot reach the directory.
+            file.set_permissions(PermissionsExt::from_mode(0o666))?;
+            file.write_all(state.as_bytes())?;
+        }
     }
-    let Some(state) = state else { return Ok(()) };
-    let mut file = File::create_new(path)?;
-    // The daemon rewrites the file. Only its user can enter the directory.
-    file.set_permissions(PermissionsExt::from_mode(0o666))?;
-    file.write_all(state.as_bytes())
+    Ok(())
 }

@@ -5,6 +5,7 @@
 //! checks and the start order.
 
 mod log;
+mod mounts;
 mod namespace;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,8 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use types::Instant;
 
-pub use self::namespace::{Namespace, NamespaceError, error_mapper_for_step, mount_tmpfs};
+pub use self::mounts::mount_tmpfs;
+pub use self::namespace::{Namespace, NamespaceError, error_mapper_for_step};
 use crate::{Clock, watch};
 
 /// The initial restart delay. It doubles each time a daemon fails soon after its start.

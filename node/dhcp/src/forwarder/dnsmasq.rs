@@ -10,13 +10,14 @@ use config::valid::{DnsDomain, DnsOverrides, DnsRecord};
 use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
-use super::link::{HOSTS_DIRECTORY, query_source_address};
+use super::link::{HOSTS_DIRECTORY, LEASES_PATH, query_source_address};
 use crate::plan::Plan;
 use crate::traffic::MAX_PENDING_QUERIES;
 
-const CONFIGURATION_PATH: &str = "/run/dnsmasq.conf";
-const SERVERS_PATH: &str = "/run/servers";
-const ADDRESS_RECORDS_PATH: &str = "/run/records";
+// dnsmasq's AppArmor profile permits only one directory in /run. A leading dot marks a file that is no hosts file there.
+const CONFIGURATION_PATH: &str = "/run/dnsmasq/.options";
+const SERVERS_PATH: &str = "/run/dnsmasq/.servers";
+const ADDRESS_RECORDS_PATH: &str = "/run/dnsmasq/.records";
 /// dnsmasq's own limit on concurrent queries. It is higher than `MAX_PENDING_QUERIES`, so that the forwarder's limits
 /// apply first. The margin is for queries that may only use the cache, and for duplicate queries, which dnsmasq keeps
 /// four times as long.
@@ -43,7 +44,7 @@ pub(super) const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
     // dnsmasq logs each change of the hosts file, and warns that it has no server before it reads the servers file.
     log_filter: |line| {
         let message = line.split_once(": ").map_or(line, |(_, message)| message);
-        let is_hosts_change = message.contains(HOSTS_DIRECTORY) && !is_warning(message);
+        let is_hosts_change = message.contains(LEASES_PATH) && !is_warning(message);
         let is_hidden = is_hosts_change || message == "warning: no upstream servers configured";
         Some(if is_hidden { "" } else { message })
     },
@@ -255,9 +256,9 @@ mod tests {
             let shown = (SUPERVISOR_POLICY.log_filter)(&line).filter(|it| !it.is_empty());
             shown.map(is_warning)
         };
-        assert_eq!(logged("read /run/hosts/leases - 3 names"), None);
+        assert_eq!(logged("read /run/dnsmasq/leases - 3 names"), None);
         assert_eq!(logged("using nameserver 192.0.2.53#53"), Some(false));
-        assert_eq!(logged("bad name at /run/hosts/leases line 1"), Some(true));
+        assert_eq!(logged("bad name at /run/dnsmasq/leases line 1"), Some(true));
         let full = "Maximum number of concurrent DNS queries reached (max: 150)";
         assert_eq!(logged(full), Some(true));
     }

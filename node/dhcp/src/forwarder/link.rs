@@ -21,8 +21,10 @@ use crate::network::{DnsNetwork, DnsmasqPacketPort};
 use crate::plan::Plan;
 use crate::traffic::DnsTrafficFilter;
 
-/// The directory from which dnsmasq reads the names of DHCP clients.
-pub(super) const HOSTS_DIRECTORY: &str = "/run/hosts";
+/// The directory that dnsmasq watches for hosts files.
+pub(super) const HOSTS_DIRECTORY: &str = "/run/dnsmasq";
+/// The hosts file with the names of DHCP clients.
+pub(super) const LEASES_PATH: &str = "/run/dnsmasq/leases";
 const LOOPBACK_IFINDEX: u32 = 1;
 /// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
 const VETH_MTU: u32 = 1_280;
@@ -123,7 +125,7 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
         }
         if hosts != self.hosts_file {
             self.hosts_file = Arc::clone(&hosts);
-            let write = move || std::fs::write(format!("{HOSTS_DIRECTORY}/leases"), &*hosts);
+            let write = move || std::fs::write(LEASES_PATH, &*hosts);
             self.namespace.run(write).await?;
         }
         Ok(())

@@ -1,17 +1,16 @@
 //! Runs `wg` in a tunnel's namespace.
 //!
 //! Changes use `wg set`, because `wg syncconf` empties and refills the allowed IPs of every peer, which loses packets.
-//! Secret keys are passed as files in the namespace's private tmpfs, which exist only during the command.
+//! Secret keys are passed as files in a private tmpfs, which exists only during the command.
 
-use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::process::Stdio;
 use std::time::Duration;
+use std::{fs, io};
 
 use config::key_pair::{PrivateKey, PublicKey};
 use ipnet::IpNet;
-use runtime::daemon::Namespace;
+use nix::mount::{MntFlags, umount2};
+use runtime::daemon::{Namespace, mount_tmpfs};
 use tokio::process::Command;
 
 use super::dump::Dump;
@@ -22,7 +21,8 @@ use crate::programs;
 pub(super) const PROGRAM: &str = "wg";
 /// The name of the WireGuard device in every tunnel's namespace.
 pub(super) const DEVICE: &str = "wg0";
-const KEY_DIRECTORY: &str = "/run/keys";
+/// The only directory that Ubuntu's AppArmor profile lets `wg` read.
+const KEY_DIRECTORY: &str = "/etc/wireguard";
 const SHOW_TIMEOUT: Duration = Duration::from_secs(4);
 /// The kernel waits for an RCU grace period for each peer that it removes.
 const SET_TIMEOUT_PER_CHANGE: Duration = Duration::from_millis(20);
@@ -110,13 +110,18 @@ impl Invocation {
 
     async fn run(self, namespace: &Namespace, timeout: Duration) -> io::Result<Vec<u8>> {
         let has_key_files = !self.key_files.is_empty();
+        if has_key_files {
+            let mount = || mount_tmpfs(KEY_DIRECTORY, "mode=700");
+            namespace.run(mount).await?;
+        }
         let finished = async {
             let child = namespace.run(|| self.spawn()).await?;
             child.wait_with_output().await
         };
         let finished = tokio::time::timeout(timeout, finished).await;
         if has_key_files {
-            namespace.run(|| fs::remove_dir_all(KEY_DIRECTORY)).await?;
+            let unmount = || Ok(umount2(KEY_DIRECTORY, MntFlags::MNT_DETACH)?);
+            namespace.run(unmount).await?;
         }
         let no_answer =
             |_| io::Error::new(io::ErrorKind::NotConnected, "the device does not answer");
@@ -131,10 +136,6 @@ impl Invocation {
 
     fn spawn(self) -> io::Result<tokio::process::Child> {
         for (path, key) in &self.key_files {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(KEY_DIRECTORY)?;
             fs::write(path, key.to_base64())?;
         }
         Command::new(programs::find(PROGRAM).ok_or(io::ErrorKind::NotFound)?)
@@ -168,8 +169,8 @@ mod tests {
         invocation.push_change(&key.public_key(), &add);
         assert_eq!(
             invocation.arguments[2..],
-            ["preshared-key", "/run/keys/0", "allowed-ips", ""]
+            ["preshared-key", "/etc/wireguard/0", "allowed-ips", ""]
         );
-        assert_eq!(invocation.key_files, [("/run/keys/0".to_owned(), key)]);
+        assert_eq!(invocation.key_files, [("/etc/wireguard/0".to_owned(), key)]);
     }
 }

@@ -102,13 +102,6 @@ impl Namespace {
     }
 }
 
-/// Hides `directory` behind an empty tmpfs with the mount `options`. Call it only from [`Namespace::run`].
-pub fn mount_tmpfs(directory: &str, options: &str) -> io::Result<()> {
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    let tmpfs = Some("tmpfs");
-    Ok(mount(tmpfs, directory, tmpfs, flags, Some(options))?)
-}
-
 /// Moves the calling thread into new namespaces, and returns their init process.
 fn enter_new_namespaces() -> Result<Child, NamespaceError> {
     let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
