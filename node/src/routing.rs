@@ -11,6 +11,7 @@
 //! because a full table occupies it for seconds.
 
 pub(crate) mod bfd;
+mod bgp_neighbors;
 mod convergence;
 pub(crate) mod default_paths;
 mod failback;
@@ -31,7 +32,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::routing::{Event, TrackedOrRecursiveRoute, UnreachableNeighbor};
+use ::routing::{Event, Neighbor, TrackedOrRecursiveRoute};
 use config::valid::RoutingPlacement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
@@ -77,7 +78,7 @@ pub(crate) enum RoutingCommand {
     /// done.
     NotifyShutdown(oneshot::Sender<()>),
     /// Stop using the stale routes of a neighbour whose BFD session has failed.
-    DropStaleRoutesOf(UnreachableNeighbor),
+    DropStaleRoutesOf(Neighbor),
 }
 
 pub(crate) enum RoutingMessage {
@@ -316,6 +317,7 @@ impl RoutingActor {
         self.update_tracked_routes();
         self.next_hops.poll(&self.ctx);
         self.start_or_stop_local_stack();
+        self.describe_network_to_rib();
         self.publish_routes();
         self.reconcile_frr_stack().await;
         // Nothing signals that a session processor has released an old FIB version.
@@ -408,18 +410,20 @@ impl RoutingActor {
         }
     }
 
-    /// Loads the peer's `routes` into the RIB as stale, except those that use only the peer's own interfaces.
+    /// Loads the peer's `routes` into the RIB as stale, except the next hops on the peer's own interfaces.
     fn load_peer_routes_as_stale(&mut self, routes: &Fib) {
-        let (foreign, mut usable) = (&self.intent.peer_only_interfaces, routes.clone());
-        if !foreign.is_empty() {
-            for route in routes.iter() {
-                let hops = route.path.target().hops();
-                if !hops.is_empty() && hops.iter().all(|hop| foreign.contains(&hop.interface)) {
-                    usable.set(route.prefix, None);
-                }
-            }
-        }
+        let usable = ::routing::without_next_hops_on(&self.intent.peer_only_interfaces, routes);
         self.update_rib(Event::InheritedRoutes(usable));
+    }
+
+    /// Tells the RIB what it needs to judge stale next hops: the links that are down, and where the BGP neighbours are.
+    fn describe_network_to_rib(&mut self) {
+        let now = self.ctx.clock.now();
+        self.update_rib(Event::LinksDown(self.next_hops.links_down_for_frr(now)));
+        let here = self.local_stack.as_mut();
+        if let Some(event) = here.and_then(|it| it.locate_bgp_neighbors(&self.ctx, &self.intent)) {
+            self.update_rib(event);
+        }
     }
 
     fn publish_routes(&mut self) {

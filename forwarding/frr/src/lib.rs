@@ -36,7 +36,7 @@ pub use collision::BgpCollisionGuard;
 pub use daemon::Daemon;
 pub use installation::{Installation, MissingComponent, Version};
 pub use namespace::NAMESPACE_THREAD_NAME;
-pub use observation::{BgpSession, OspfAdjacency, ProtocolSnapshot};
+pub use observation::{BgpSession, Holds, OspfAdjacency, ProtocolSnapshot};
 pub use pim::pim_state;
 pub use plan::{Plan, PlanInputs, PuntInterface};
 pub use punt_interfaces::VethPair;

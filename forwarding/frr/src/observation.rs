@@ -1,4 +1,4 @@
-//! Polls the daemons for neighbour state, and determines whether all neighbours have sent their routes.
+//! Polls the daemons for neighbour state, and determines which neighbours have sent their routes.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use config::valid::OspfVersion;
 use fib::Origin;
-use routing::ConvergenceProgress;
+use routing::{ConvergenceProgress, Event, Neighbor};
 use serde_json::Value;
 use types::Giid;
 
@@ -31,6 +31,19 @@ pub struct ProtocolSnapshot {
     /// A description of each expected session or adjacency that is missing, with its protocol.
     pub missing_neighbor_descriptions: Vec<(Origin, String)>,
     pub(crate) responsive_daemons: Vec<Daemon>,
+    /// The neighbours whose routes the daemons have received, and pass on to zebra.
+    heard_neighbors: BTreeSet<Neighbor>,
+}
+
+/// What the RIB knows of the protocols whose routes it holds.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Holds {
+    /// The protocols whose progress should be reported.
+    pub protocols: Vec<Origin>,
+    /// The neighbours that BFD has found unreachable. No restart waits for them.
+    pub unreachable_neighbors: BTreeSet<(Origin, IpAddr)>,
+    /// The neighbours whose routes have all arrived, and which need not be reported again.
+    pub returned_neighbors: BTreeSet<Neighbor>,
 }
 
 /// The state of the session with one BGP neighbour.
@@ -68,6 +81,8 @@ pub struct OspfAdjacency {
     pub router_id: String,
     /// The interface of the adjacency.
     pub interface: Giid,
+    /// The neighbour's address on that interface.
+    pub address: Option<IpAddr>,
     /// The name of the OSPF neighbour state, as in RFC 2328 §10.1.
     pub state: String,
 }
@@ -87,14 +102,13 @@ impl BgpSession {
 }
 
 impl ProtocolSnapshot {
-    /// Polls the daemons of `plan`. Also returns the progress of each protocol in `converging`, which does not wait for
-    /// a BGP session with `unreachable` neighbours.
+    /// Polls the daemons of `plan`. Also returns the RIB's events for the progress of each protocol in `holds`.
     pub(crate) async fn poll_daemons(
         home: &Path,
         plan: &Plan,
-        converging: &[Origin],
-        unreachable: &BTreeSet<(Origin, IpAddr)>,
-    ) -> (Self, Vec<(Origin, ConvergenceProgress)>) {
+        holds: &Holds,
+    ) -> (Self, Vec<Event>) {
+        let unreachable = &holds.unreachable_neighbors;
         let (mut seen, mut awaited) = (Self::default(), Vec::new());
         for daemon in plan.daemons() {
             let pending = seen.poll_daemon(home, plan, daemon, unreachable).await;
@@ -107,24 +121,16 @@ impl ProtocolSnapshot {
             let pending = pending.unwrap_or_else(|_| vec![daemon.to_string()]);
             awaited.extend(pending.into_iter().map(|it| (daemon.route_origin(), it)));
         }
-        let mut progress = Vec::new();
-        for &origin in converging {
+        let mut events = Vec::new();
+        for &origin in &holds.protocols {
             let applies = |of: Option<Origin>| of.is_none_or(|of| of == origin);
             let relevant = awaited.iter().filter(|(of, _)| applies(*of));
-            let mut waiting_for: Vec<_> = relevant.map(|(_, it)| it.clone()).collect();
-            if origin == Origin::Ospf && waiting_for.is_empty() {
-                waiting_for = unfinished_ospf_restarts(home, plan).await;
-            }
-            let value = if waiting_for.is_empty() {
-                let counted = installed_route_count(home, origin).await;
-                let silent = |_| ConvergenceProgress::Waiting(vec![Daemon::Zebra.to_string()]);
-                counted.map_or_else(silent, |routes| ConvergenceProgress::Complete { routes })
-            } else {
-                ConvergenceProgress::Waiting(waiting_for)
-            };
-            progress.push((origin, value));
+            let waiting_for = relevant.map(|(_, it)| it.clone()).collect();
+            let heard = seen.heard_neighbors.difference(&holds.returned_neighbors);
+            let heard = heard.filter(|it| it.origin == origin).copied().collect();
+            events.extend(progress_events(home, plan, origin, waiting_for, heard).await);
         }
-        (seen, progress)
+        (seen, events)
     }
 
     /// Polls one FRR daemon for its neighbours. Returns the unmet conditions for convergence, as text.
@@ -138,7 +144,7 @@ impl ProtocolSnapshot {
         let mut vty = Vty::open(home, daemon).await?;
         let (version, command) = match daemon {
             Daemon::Ospf => (OspfVersion::V2, "ip ospf neighbor"),
-            Daemon::Ospf6 => (OspfVersion::V3, "ipv6 ospf6 neighbor"),
+            Daemon::Ospf6 => (OspfVersion::V3, "ipv6 ospf6 neighbor detail"),
             Daemon::Bgp => {
                 let reply = vty.show("bgp neighbors").await?;
                 let parsed = json_members(&reply).filter_map(parse_bgp_session);
@@ -152,6 +158,8 @@ impl ProtocolSnapshot {
                     self.missing_neighbor_descriptions
                         .push((Origin::Bgp, absent));
                 }
+                self.heard_neighbors
+                    .extend(heard_bgp_neighbors(&reply, &sessions));
                 self.sessions = sessions;
                 return Ok(awaited.into_iter().flatten().collect());
             }
@@ -175,12 +183,85 @@ impl ProtocolSnapshot {
                     .push((Origin::Ospf, description));
             }
             let is_converged = has_full && there.clone().all(is_done);
+            // Routes across a shared link need the adjacency with its designated router, whoever their next hop is.
+            let heard = there.filter(|_| is_converged).filter_map(|it| it.address);
+            self.heard_neighbors.extend(heard.map(|address| Neighbor {
+                origin: Origin::Ospf,
+                address,
+                interface: Some(*interface),
+            }));
             (!is_converged).then(|| format!("a full adjacency of {daemon} on {name}"))
         });
         let awaited = awaited.collect();
         self.adjacencies.extend(found);
         Ok(awaited)
     }
+}
+
+/// Reports the `heard` neighbours of `origin`, and whether it is still `waiting_for` anything.
+async fn progress_events(
+    home: &Path,
+    plan: &Plan,
+    origin: Origin,
+    mut waiting_for: Vec<String>,
+    mut heard: BTreeSet<Neighbor>,
+) -> [Event; 2] {
+    if origin == Origin::Ospf && (waiting_for.is_empty() || !heard.is_empty()) {
+        for daemon in gracefully_restarting_daemons(home, plan).await {
+            heard.retain(|it| it.address.is_ipv6() != (daemon == Daemon::Ospf6));
+            waiting_for.push(format!("the end of {daemon}'s graceful restart"));
+        }
+    }
+    let mut routes = 0;
+    // Counting makes zebra walk its whole table.
+    if waiting_for.is_empty() || !heard.is_empty() {
+        if let Ok(count) = installed_route_count(home, origin).await {
+            routes = count;
+        } else {
+            heard.clear();
+            waiting_for = vec![Daemon::Zebra.to_string()];
+        }
+    }
+    let progress = if waiting_for.is_empty() {
+        ConvergenceProgress::Complete { routes }
+    } else {
+        ConvergenceProgress::Waiting(waiting_for)
+    };
+    let neighbors = Event::NeighborsHeard {
+        origin,
+        neighbors: heard,
+        routes,
+    };
+    [neighbors, Event::ProgressReported(origin, progress)]
+}
+
+/// The BGP neighbours from which no more routes are due. While bgpd defers its selection for one neighbour, it also
+/// withholds the routes of all others in that address family.
+fn heard_bgp_neighbors(reply: &Value, sessions: &[BgpSession]) -> Vec<Neighbor> {
+    let deferring = json_members(reply).filter(|(_, it)| defers_selection(it));
+    let deferred_is_v6: BTreeSet<_> = deferring
+        .map(|(address, _)| address.contains(':'))
+        .collect();
+    let heard = sessions.iter().filter(|it| {
+        it.state == BGP_SHUTDOWN_STATE_NAME
+            || it.is_converged() && !deferred_is_v6.contains(&it.neighbor.is_ipv6())
+    });
+    let neighbor = |session: &BgpSession| Neighbor {
+        origin: Origin::Bgp,
+        address: session.neighbor,
+        interface: None,
+    };
+    heard.map(neighbor).collect()
+}
+
+/// Whether bgpd selects no paths in the address family of this neighbour. It says so only for one with graceful restart.
+fn defers_selection(neighbor: &Value) -> bool {
+    let families = neighbor
+        .get("gracefulRestartInfo")
+        .into_iter()
+        .flat_map(json_members);
+    let mut timers = families.filter_map(|(_, it)| it.get("timers"));
+    timers.any(|it| it.get("selectionDeferralTimerRemaining").is_some())
 }
 
 /// Parses one neighbour of bgpd's JSON output. Also returns the unmet condition for convergence, if any.
@@ -192,8 +273,7 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
         let counts = families().filter_map(|(_, it)| it.get(name)?.as_u64());
         counts.sum()
     };
-    let of_restart = |path: &str| value.pointer(&format!("/gracefulRestartInfo/{path}"));
-    let end_of_rib = of_restart("endOfRibRecv");
+    let end_of_rib = value.pointer("/gracefulRestartInfo/endOfRibRecv");
     let is_shut_down = value.get("adminShutDown").is_some();
     let state = text("bgpState")?;
     let up_ms = value.get("bgpTimerUpMsec").and_then(Value::as_u64);
@@ -216,48 +296,45 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
         is_end_of_rib_received: end_of_rib.is_some_and(|it| json_members(it).next().is_some()),
         last_reset_reason: text("lastResetDueTo"),
     };
-    let deferral = "timers/selectionDeferralTimerRemaining";
-    let defers =
-        families().any(|(family, _)| of_restart(&format!("{family}/{deferral}")).is_some());
     let awaited = match session.up_for {
         None => (!is_shut_down).then(|| format!("a session with {address}")),
         Some(_) if !session.is_converged() => Some(format!("End-of-RIB from {address}")),
-        Some(_) => defers.then(|| "the selection of paths".to_owned()),
+        Some(_) => defers_selection(value).then(|| "the selection of paths".to_owned()),
     };
     Some((session, awaited))
 }
 
-/// Parses the OSPF neighbours. ospfd groups them by router ID, and ospf6d returns a flat list.
+/// Parses the OSPF neighbours. ospfd has a list for each router ID, and ospf6d an object for each `ID%DEVICE`.
 fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> {
-    let all = reply.get("neighbors").unwrap_or(&Value::Null);
-    let by_id = json_members(all)
-        .flat_map(|(id, list)| json_items(list).map(move |it| (Some(id.as_str()), it)));
-    let listed = json_items(all).map(|it| (it.get("neighborId").and_then(Value::as_str), it));
-    let adjacency = |(id, value): (Option<&str>, &Value)| {
-        let word = |names: [&str; 2]| {
-            let text = names.iter().find_map(|name| value.get(name))?.as_str()?;
-            text.split([':', '/']).next()
-        };
+    let lists = reply.get("neighbors").into_iter().flat_map(json_members);
+    let listed = lists.flat_map(|(id, list)| json_items(list).map(move |it| (id, it)));
+    let adjacency = |(id, value): (&String, &Value)| {
+        let text = |names: &[&str]| names.iter().find_map(|name| value.get(name))?.as_str();
+        let word = |names: &[&str]| text(names)?.split([':', '/']).next();
         Some(OspfAdjacency {
             version,
-            router_id: id?.to_owned(),
-            interface: giid_of_device(word(["ifaceName", "interfaceName"])?)?,
-            state: word(["nbrState", "state"])?.to_owned(),
+            router_id: id.split('%').next()?.to_owned(),
+            interface: giid_of_device(word(&["ifaceName", "interface"])?)?,
+            address: text(&["ifaceAddress", "linkLocalAddress"]).and_then(|it| it.parse().ok()),
+            state: word(&["nbrState", "neighborState"])?.to_owned(),
         })
     };
-    by_id.chain(listed).filter_map(adjacency).collect()
+    listed
+        .chain(json_members(reply))
+        .filter_map(adjacency)
+        .collect()
 }
 
-/// Lists the OSPF graceful restarts still in progress. A restarting daemon installs no routes until all its former
-/// neighbours are back, and then flushes its Grace-LSAs.
-async fn unfinished_ospf_restarts(home: &Path, plan: &Plan) -> Vec<String> {
-    let mut awaited = Vec::new();
+/// Lists the OSPF daemons whose graceful restart is still in progress. Such a daemon installs no routes until all its
+/// former neighbours are back, and then flushes its Grace-LSAs.
+async fn gracefully_restarting_daemons(home: &Path, plan: &Plan) -> Vec<Daemon> {
+    let mut restarting = Vec::new();
     for (&daemon, links) in &plan.graceful_restart_links {
         if !links.is_empty() && may_have_own_grace_lsa(home, daemon).await {
-            awaited.push(format!("the end of {daemon}'s graceful restart"));
+            restarting.push(daemon);
         }
     }
-    awaited
+    restarting
 }
 
 /// Whether an OSPF daemon has not yet flushed its Grace-LSAs, or does not reply.
@@ -337,6 +414,24 @@ mod tests {
         );
         let marked = json!({ "gracefulRestartInfo": { "endOfRibRecv": { "ipv4Unicast": true } } });
         assert_eq!(unmet_convergence_condition(&marked), None);
+    }
+
+    #[test]
+    fn deferred_selection_withholds_the_routes_of_all_neighbours_of_its_family() {
+        let plain =
+            json!({ "remoteAs": 64510, "bgpState": "Established", "bgpTimerUpMsec": 60_000 });
+        let mut deferring = plain.clone();
+        deferring["gracefulRestartInfo"] =
+            json!({ "ipv4Unicast": { "timers": { "selectionDeferralTimerRemaining": 50 } } });
+        let reply = json!({
+            "203.0.113.10": plain, "203.0.113.11": deferring, "2001:db8:2::10": plain,
+            "2001:db8:2::11": { "remoteAs": 64510, "bgpState": "Active" },
+        });
+        let parsed = json_members(&reply).filter_map(parse_bgp_session);
+        let sessions: Vec<_> = parsed.map(|(session, _)| session).collect();
+        let heard = heard_bgp_neighbors(&reply, &sessions);
+        let heard: Vec<_> = heard.iter().map(|it| it.address.to_string()).collect();
+        assert_eq!(heard, ["2001:db8:2::10"]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use config::valid::OspfVersion;
 use fib::Origin;
-use routing::{ConvergenceProgress, Event};
+use routing::Event;
 use runtime::daemon::{DaemonState, Namespace, NamespaceError, Supervisor};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::task::JoinSet;
@@ -19,7 +19,7 @@ use wire::ospf::AnnouncedRestart;
 use crate::daemon::{self, Daemon, SUPERVISION_POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
 use crate::namespace::{self, DaemonUser};
-use crate::observation::{ProtocolSnapshot, may_have_own_grace_lsa};
+use crate::observation::{Holds, ProtocolSnapshot, may_have_own_grace_lsa};
 use crate::ospf_restart::GracefulRestart;
 use crate::plan::{
     Plan, PuntInterface, Stanza, full_update_commands, minimal_update_commands, render_commands,
@@ -35,6 +35,8 @@ const CONVERGING_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CONVERGED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time a new daemon may take to read its configuration and accept vty connections.
 const DAEMON_STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which zebra's routes wait until the kernel has finished with an exiting daemon.
+const DAEMON_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
 const UNRESPONSIVE_DAEMON_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -47,10 +49,8 @@ pub struct DesiredState {
     pub may_start_daemons: bool,
     /// The interfaces whose link is down.
     pub links_down: BTreeSet<Giid>,
-    /// The protocols whose convergence progress should be reported.
-    pub converging_protocols: Vec<Origin>,
-    /// The neighbours that BFD has found unreachable while their protocol converges. No restart waits for them.
-    pub unreachable_neighbors: BTreeSet<(Origin, IpAddr)>,
+    /// The protocols that have not converged, and what is known of their neighbours.
+    pub holds: Holds,
 }
 
 /// The observed state of FRR's daemons and neighbours.
@@ -81,7 +81,7 @@ pub struct FrrStack {
     /// The unreachable neighbours at the last reconciliation.
     unreachable_neighbors: BTreeSet<(Origin, IpAddr)>,
     /// The running poll of the daemons, if any. A daemon's exit cancels it, as its result would be outdated.
-    poll_task: JoinSet<(ProtocolSnapshot, Vec<(Origin, ConvergenceProgress)>)>,
+    poll_task: JoinSet<(ProtocolSnapshot, Vec<Event>)>,
     next_poll_at: Instant,
     protocol_snapshot: ProtocolSnapshot,
     events: Vec<Event>,
@@ -136,7 +136,7 @@ impl FrrStack {
             // Cancel safe: each branch only waits, and consumes nothing unless it wins.
             let must_reconcile = tokio::select! {
                 fpm_event = self.fpm.next_event() => {
-                    self.on_fpm_event(fpm_event);
+                    self.on_fpm_event(fpm_event).await;
                     false
                 }
                 Some(polled) = self.poll_task.join_next() => {
@@ -177,7 +177,7 @@ impl FrrStack {
         daemons.chain(links).chain(poll).min()
     }
 
-    fn on_fpm_event(&mut self, fpm_event: FpmEvent) {
+    async fn on_fpm_event(&mut self, fpm_event: FpmEvent) {
         let event = match fpm_event {
             FpmEvent::Connected => {
                 let pairs = self.punt_interfaces.pairs.iter();
@@ -185,6 +185,7 @@ impl FrrStack {
             }
             FpmEvent::Messages(messages) => {
                 // Zebra withdraws the routes of a daemon that has exited. The RIB must learn of the exit first.
+                self.wait_for_exiting_daemons().await;
                 self.reap_exited();
                 let second = u32::try_from(self.clock.unix_millis() / 1000);
                 Event::FpmMessages(messages, second.unwrap_or(u32::MAX))
@@ -198,11 +199,7 @@ impl FrrStack {
         self.events.push(event);
     }
 
-    fn on_poll_result(
-        &mut self,
-        observation: ProtocolSnapshot,
-        progress: Vec<(Origin, ConvergenceProgress)>,
-    ) {
+    fn on_poll_result(&mut self, observation: ProtocolSnapshot, progress: Vec<Event>) {
         if self.reap_exited() {
             return;
         }
@@ -221,8 +218,20 @@ impl FrrStack {
             }
         }
         self.protocol_snapshot = observation;
-        for (origin, progress) in progress {
-            self.events.push(Event::ProgressReported(origin, progress));
+        self.events.extend(progress);
+    }
+
+    /// Waits for the daemons that are exiting. Linux closes their connections to zebra before it reports the exit.
+    async fn wait_for_exiting_daemons(&mut self) {
+        for supervisor in self.daemons.values_mut() {
+            if supervisor
+                .state()
+                .running
+                .is_some_and(|(id, _)| is_exiting(id))
+            {
+                let exit = supervisor.wait_for_exit();
+                let _may_time_out = tokio::time::timeout(DAEMON_EXIT_TIMEOUT, exit).await;
+            }
         }
     }
 
@@ -261,7 +270,7 @@ impl FrrStack {
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.configs.retain(|daemon, _| is_wanted(daemon));
         self.ospf_restarts.retain(|daemon, _| is_wanted(daemon));
-        self.abort_ospf_restarts(&desired.unreachable_neighbors)
+        self.abort_ospf_restarts(&desired.holds.unreachable_neighbors)
             .await;
         let loopbacks = &desired.plan.loopback_addresses;
         self.punt_interfaces.set_loopbacks(loopbacks).await;
@@ -284,7 +293,7 @@ impl FrrStack {
         }
         let now = self.clock.now();
         if self.poll_task.is_empty() && now >= self.next_poll_at {
-            let interval = if desired.converging_protocols.is_empty() {
+            let interval = if desired.holds.protocols.is_empty() {
                 CONVERGED_POLL_INTERVAL
             } else {
                 CONVERGING_POLL_INTERVAL
@@ -292,11 +301,7 @@ impl FrrStack {
             self.next_poll_at = now + interval;
             let home = self.socket_dir.clone();
             self.poll_task.spawn(async move {
-                let (converging, unreachable) = (
-                    &desired.converging_protocols,
-                    &desired.unreachable_neighbors,
-                );
-                ProtocolSnapshot::poll_daemons(&home, &desired.plan, converging, unreachable).await
+                ProtocolSnapshot::poll_daemons(&home, &desired.plan, &desired.holds).await
             });
         }
     }
@@ -417,4 +422,36 @@ async fn wait_for_any_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
         polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
     })
     .await;
+}
+
+/// Whether the process has begun to exit, by the flags in the ninth field of its `stat` file.
+fn is_exiting(process_id: u32) -> bool {
+    const PF_EXITING: u64 = 4;
+    let stat = std::fs::read_to_string(format!("/proc/{process_id}/stat")).unwrap_or_default();
+    let after_name = stat.rsplit(") ").next().unwrap_or_default();
+    let flags = after_name
+        .split(' ')
+        .nth(6)
+        .and_then(|it| it.parse::<u64>().ok());
+    flags.is_some_and(|it| it & PF_EXITING != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn killed_process_is_exiting_as_soon_as_its_descriptors_close() {
+        let mut command = Command::new("sleep");
+        let mut child = command.arg("60").stdout(Stdio::piped()).spawn().unwrap();
+        assert!(!is_exiting(child.id()));
+        child.kill().unwrap();
+        let mut output = child.stdout.take().unwrap();
+        output.read_to_end(&mut Vec::new()).unwrap();
+        assert!(is_exiting(child.id()));
+        child.wait().unwrap();
+    }
 }

@@ -142,6 +142,6 @@ fn interface_for_gateway(interfaces: &[ConnectedInterface], gateway: IpAddr) -> 
         .map(|(_, interface)| interface.interface)
 }
 
-fn is_link_local(address: IpAddr) -> bool {
+pub(crate) fn is_link_local(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }

@@ -58,7 +58,7 @@ pub struct StaleRouteSweep {
     pub cause: SweepCause,
     /// How long the stale routes were retained.
     pub retention_time: Duration,
-    /// The number of stale routes removed.
+    /// The number of routes that the protocol lost during the hold, because none of their next hops came back.
     pub routes_removed: usize,
     /// The number of the protocol's routes that remain.
     pub routes_kept: usize,
@@ -128,8 +128,7 @@ impl Convergence {
             (ConvergenceProgress::Waiting(awaited), _) => *self = Self::Waiting { since, awaited },
             (ConvergenceProgress::Complete { routes }, &Self::Settling { quiet_since, .. }) => {
                 let quiet_for = now.saturating_since(quiet_since);
-                let needed = convergence_settling_time(origin) + longest_pause_in_table(routes);
-                return arrived >= routes && quiet_for >= needed;
+                return arrived >= routes && quiet_for >= settling_time(origin, routes);
             }
             (ConvergenceProgress::Complete { .. }, _) => {
                 let quiet_since = now;
@@ -146,7 +145,12 @@ pub(crate) fn longest_pause_in_table(routes: usize) -> Duration {
     Duration::from_secs((routes / 10_000).min(10) as u64)
 }
 
-const fn convergence_settling_time(origin: Origin) -> Duration {
+/// How long after its daemon has heard a neighbour, and after the last stale route was refreshed, routes may still arrive.
+pub(crate) fn settling_time(origin: Origin, routes: usize) -> Duration {
+    route_computation_time(origin) + longest_pause_in_table(routes)
+}
+
+const fn route_computation_time(origin: Origin) -> Duration {
     match origin {
         // A neighbour advertises the new adjacency up to `MinLSInterval` later (RFC 2328 appendix B), and only then are
         // paths computed.

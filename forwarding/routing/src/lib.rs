@@ -11,13 +11,17 @@
 
 mod compute;
 mod convergence;
+mod held;
 mod input;
+mod neighbors;
 mod overlay;
 mod rib;
 mod selected;
 
 pub use compute::{ComputedRoutes, UnresolvedReason, UnresolvedRoute, compute};
 pub use convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
+pub use held::without_next_hops_on;
 pub use input::{ConnectedInterface, StaticRoute, StaticTarget, TrackedOrRecursiveRoute};
+pub use neighbors::{BgpNeighborLocation, Gateway, Neighbor};
 pub use overlay::add_tracked_and_recursive_routes;
-pub use rib::{Event, Rib, UnreachableNeighbor};
+pub use rib::{Event, Rib};

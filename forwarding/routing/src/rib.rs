@@ -1,40 +1,25 @@
 //! The RIB of the node that runs FRR, with route retention during a restart.
 //!
-//! A route is *stale* from the loss of its source (the other node, zebra or its protocol daemon) until it is advertised
-//! again. Stale routes still forward. They are removed when their protocol converges, the hold time expires or BFD finds
-//! their gateway unreachable.
+//! A next hop is *stale* from the loss of its source (the other node, zebra or its protocol daemon) until it is announced
+//! again. It still forwards, and no other announcement displaces it. It is released when its own neighbour has returned
+//! without it, BFD finds it dead, or the hold of its protocol ends.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use fib::{Fib, NextHop, Origin, Path, Target};
+use fib::{Fib, Origin, Path};
 use ipnet::IpNet;
 use types::{Giid, Instant};
 use wire::fpm::Message;
 
 use crate::convergence::{
     Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause, longest_pause_in_table,
+    settling_time,
 };
+use crate::held::HeldRoutes;
+use crate::neighbors::{BgpNeighborLocation, Gateway, Neighbor, Neighbors};
 use crate::selected::{RouteAttributes, ZebraSelectedRoutes, origin_of_protocol};
-
-/// A routing neighbour whose BFD session has failed.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct UnreachableNeighbor {
-    /// The protocol whose neighbour it is.
-    pub origin: Origin,
-    /// The neighbour's address.
-    pub address: IpAddr,
-    /// The link to the neighbour; `None` if the session is multihop.
-    pub interface: Option<Giid>,
-}
-
-impl UnreachableNeighbor {
-    fn is_gateway_of(&self, hop: &NextHop) -> bool {
-        hop.gateway == Some(self.address) && self.interface.is_none_or(|it| it == hop.interface)
-    }
-}
 
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -51,8 +36,22 @@ pub enum Event {
     FpmMessages(Vec<Message>, u32),
     /// A daemon of this protocol has exited.
     DaemonExited(Origin),
-    /// A neighbour is unreachable, so no stale route of its protocol may use it. FRR withdraws the other routes.
-    NeighborUnreachable(UnreachableNeighbor),
+    /// The interfaces whose link is down.
+    LinksDown(BTreeSet<Giid>),
+    /// Where the configured BGP neighbours are.
+    BgpNeighborsLocated(Vec<BgpNeighborLocation>),
+    /// BFD has found a neighbour unreachable, which releases its stale next hops. FRR withdraws the others.
+    NeighborUnreachable(Neighbor),
+    /// Lists the neighbours that have sent all their routes to a protocol's daemons. Those in
+    /// [`Rib::returned_neighbors`] may be left out.
+    NeighborsHeard {
+        /// The protocol.
+        origin: Origin,
+        /// The neighbours.
+        neighbors: BTreeSet<Neighbor>,
+        /// The number of the protocol's routes that zebra has selected. Irrelevant without neighbours.
+        routes: usize,
+    },
     /// The convergence progress that a protocol's daemons report.
     ProgressReported(Origin, ConvergenceProgress),
     /// A timer tick, which removes the stale routes whose hold time has expired.
@@ -65,15 +64,17 @@ pub struct Rib {
     /// The routes received on the current zebra connection; `None` while disconnected.
     selected: Option<ZebraSelectedRoutes>,
     learnt: Fib,
-    /// The learnt routes that are stale: their source was lost, and they have not been advertised again.
-    stale: Fib,
+    held: HeldRoutes,
+    neighbors: Neighbors,
+    links_down: BTreeSet<Giid>,
     protocols: BTreeMap<Origin, Convergence>,
     /// The number of daemon exits per protocol. A route with a lower count came from an earlier process.
     daemon_exits: BTreeMap<Origin, u32>,
     hold_time: Duration,
     /// When a stale route of each protocol was last advertised again.
     last_refreshed_at: BTreeMap<Origin, Instant>,
-    unreachable_neighbors: BTreeSet<UnreachableNeighbor>,
+    /// The number of routes that each protocol has lost during its current hold.
+    routes_removed: BTreeMap<Origin, usize>,
 }
 
 impl Rib {
@@ -82,9 +83,9 @@ impl Rib {
         &self.learnt
     }
 
-    /// The learnt routes that are stale.
+    /// The routes that have stale next hops, with only those.
     pub const fn stale(&self) -> &Fib {
-        &self.stale
+        self.held.stale()
     }
 
     /// The convergence state of each configured protocol.
@@ -110,8 +111,19 @@ impl Rib {
     }
 
     /// The neighbours that have become unreachable during the current hold of their protocol's stale routes.
-    pub const fn unreachable_neighbors(&self) -> &BTreeSet<UnreachableNeighbor> {
-        &self.unreachable_neighbors
+    pub const fn unreachable_neighbors(&self) -> &BTreeSet<Neighbor> {
+        self.neighbors.unreachable()
+    }
+
+    /// The neighbours whose routes have all arrived during the current hold of their protocol.
+    pub const fn returned_neighbors(&self) -> &BTreeSet<Neighbor> {
+        self.neighbors.returned()
+    }
+
+    /// Whether `origin` is configured and its hold has not ended.
+    pub fn is_retaining_stale_routes(&self, origin: Origin) -> bool {
+        let protocol = self.protocols.get(&origin);
+        protocol.is_some_and(|protocol| protocol.stale_routes_held_since().is_some())
     }
 
     /// When the hold of a protocol's stale routes expires. It lasts while the routes of a large table keep arriving.
@@ -122,34 +134,30 @@ impl Rib {
         Some(refreshed_at.map_or(usual, |at| usual.max(*at + pause)))
     }
 
-    /// Processes one RIB event, and returns a report for each protocol whose stale routes it removes.
+    /// Processes one RIB event, and returns a report for each protocol whose hold it ends.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<StaleRouteSweep> {
         match event {
-            Event::Configured(configured, hold) => {
-                self.hold_time = hold;
-                self.protocols.retain(|it, _| configured.contains(it));
-                for origin in configured {
-                    let protocol = self.protocols.entry(origin);
-                    protocol.or_insert_with(|| Convergence::initial(now));
-                }
-                let all = Origin::ALL.into_iter();
-                let removed: Vec<_> = all.filter(|it| !self.protocols.contains_key(it)).collect();
-                for origin in removed {
-                    self.mark_stale(origin);
-                }
-            }
+            Event::Configured(configured, hold) => self.configure(&configured, hold, now),
             Event::InheritedRoutes(routes) => {
                 self.add_inherited_routes(&routes);
-                for neighbor in self.unreachable_neighbors.clone() {
-                    self.remove_gateway_from_stale_routes(neighbor);
-                }
+                self.release_answered_next_hops();
+            }
+            Event::LinksDown(links) => self.set_links_down(links),
+            Event::BgpNeighborsLocated(locations) => {
+                self.neighbors.bgp_locations = locations;
+                self.release_answered_next_hops();
             }
             Event::NeighborUnreachable(neighbor) => {
                 if self.is_retaining_stale_routes(neighbor.origin) {
-                    self.unreachable_neighbors.insert(neighbor);
-                    self.remove_gateway_from_stale_routes(neighbor);
+                    self.neighbors.on_unreachable(neighbor);
+                    self.release_answered_next_hops();
                 }
             }
+            Event::NeighborsHeard {
+                origin,
+                neighbors,
+                routes,
+            } => self.on_neighbors_heard(origin, &neighbors, routes, now),
             Event::ZebraConnected(devices) => {
                 self.mark_all_stale(Some(ZebraSelectedRoutes::new(devices)), now);
             }
@@ -157,11 +165,13 @@ impl Rib {
             Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),
             Event::DaemonExited(origin) => {
                 *self.daemon_exits.entry(origin).or_default() += 1;
+                self.neighbors.on_restart(origin);
                 if let Some(protocol) = self.protocols.get_mut(&origin) {
                     protocol.restart(now);
                 }
             }
             Event::ProgressReported(origin, progress) => {
+                let progress = self.with_awaited_gateways(origin, progress);
                 let arrived = self.selected.as_ref().map(|it| it.count_by_origin(origin));
                 if let Some((protocol, arrived)) = self.protocols.get_mut(&origin).zip(arrived)
                     && protocol.on_progress((origin, progress), arrived, now)
@@ -174,17 +184,35 @@ impl Rib {
         self.sweep_overdue_stale_routes(now)
     }
 
-    fn mark_all_stale(&mut self, selected: Option<ZebraSelectedRoutes>, now: Instant) {
-        self.selected = selected;
-        self.stale = self.learnt.clone();
-        for protocol in self.protocols.values_mut() {
-            protocol.restart(now);
+    fn configure(&mut self, configured: &BTreeSet<Origin>, hold_time: Duration, now: Instant) {
+        self.hold_time = hold_time;
+        for origin in Origin::ALL {
+            if configured.contains(&origin) {
+                let protocol = self.protocols.entry(origin);
+                protocol.or_insert_with(|| Convergence::initial(now));
+                continue;
+            }
+            let was_configured = self.protocols.remove(&origin).is_some();
+            if self.learnt.count_by_origin(origin) > 0 {
+                // The sweep that follows removes them.
+                for route in self.learnt.iter().filter(|it| it.path.origin() == origin) {
+                    self.held.hold(route.prefix, route.path);
+                }
+            } else if was_configured {
+                self.sweep_stale_routes(origin, SweepCause::NotConfigured, now);
+            }
         }
     }
 
-    fn is_retaining_stale_routes(&self, origin: Origin) -> bool {
-        let protocol = self.protocols.get(&origin);
-        protocol.is_some_and(|protocol| protocol.stale_routes_held_since().is_some())
+    fn mark_all_stale(&mut self, selected: Option<ZebraSelectedRoutes>, now: Instant) {
+        // Nothing can have been announced while zebra was not connected.
+        if core::mem::replace(&mut self.selected, selected).is_some() {
+            self.held = HeldRoutes::of(&self.learnt);
+        }
+        for (origin, protocol) in &mut self.protocols {
+            protocol.restart(now);
+            self.neighbors.on_restart(*origin);
+        }
     }
 
     fn add_inherited_routes(&mut self, routes: &Fib) {
@@ -195,7 +223,7 @@ impl Rib {
             |origin| routes.count_by_origin(origin) == 0 || self.is_retaining_stale_routes(origin);
         if self.learnt.is_empty() && Origin::ALL.into_iter().all(is_held) {
             // On a takeover the RIB is empty, so the tables are shared instead of copied.
-            (self.learnt, self.stale) = (routes.clone(), routes.clone());
+            (self.learnt, self.held) = (routes.clone(), HeldRoutes::of(routes));
             return;
         }
         for route in routes.iter() {
@@ -203,49 +231,118 @@ impl Rib {
                 && self.learnt.get(route.prefix).is_none()
             {
                 self.learnt.set(route.prefix, Some(Arc::clone(route.path)));
-                self.stale.set(route.prefix, Some(Arc::clone(route.path)));
+                self.held.hold(route.prefix, route.path);
             }
         }
     }
 
-    /// Removes `neighbor` from the next hops of its protocol's stale routes, and removes those that have no other.
-    fn remove_gateway_from_stale_routes(&mut self, neighbor: UnreachableNeighbor) {
-        let (origin, stale) = (neighbor.origin, self.stale.clone());
-        // The routes share a few paths.
-        let mut reduced_paths = BTreeMap::new();
-        for route in stale.iter().filter(|it| it.path.origin() == origin) {
-            let (hops, distance) = (route.path.target().hops(), route.path.distance());
-            let other_hops = || hops.iter().filter(|it| !neighbor.is_gateway_of(it));
-            match other_hops().count() {
-                count if count == hops.len() => {}
-                0 => self.remove_stale_route(route.prefix, origin),
-                _ => {
-                    let path = reduced_paths.entry((hops, distance)).or_insert_with(|| {
-                        let target = Target::Hops(other_hops().copied().collect());
-                        Arc::new(Path::new(origin, distance, target))
-                    });
-                    self.stale.set(route.prefix, Some(Arc::clone(path)));
-                    self.learnt.set(route.prefix, Some(Arc::clone(path)));
-                }
-            }
-        }
-    }
-
-    /// Replaces a stale route of `origin` by the route of another protocol that it has hidden, if there is one.
-    fn remove_stale_route(&mut self, prefix: IpNet, origin: Origin) {
-        let next_best = self.selected.as_mut().and_then(|it| it.path_of(prefix));
-        self.stale.set(prefix, None);
-        let next_best = next_best.filter(|path| path.origin() != origin);
-        self.learnt.set(prefix, next_best);
-    }
-
-    /// Marks all routes of a protocol that is not configured as stale, so that they are swept.
-    fn mark_stale(&mut self, origin: Origin) {
-        if self.learnt.count_by_origin(origin) == 0 {
+    fn set_links_down(&mut self, links: BTreeSet<Giid>) {
+        if links == self.links_down {
             return;
         }
-        for route in self.learnt.iter().filter(|it| it.path.origin() == origin) {
-            self.stale.set(route.prefix, Some(Arc::clone(route.path)));
+        self.links_down = links;
+        for route in self.held.stale().clone().iter() {
+            let announced = self.announced_path(route.prefix);
+            self.update_learnt(route.prefix, announced);
+        }
+    }
+
+    fn on_neighbors_heard(
+        &mut self,
+        origin: Origin,
+        neighbors: &BTreeSet<Neighbor>,
+        routes: usize,
+        now: Instant,
+    ) {
+        if !self.is_retaining_stale_routes(origin) || self.selected.is_none() {
+            return;
+        }
+        self.neighbors.on_heard(origin, neighbors, now);
+        let needed = settling_time(origin, routes);
+        let refreshed_at = self.last_refreshed_at.get(&origin);
+        if self.selected_route_count(origin) >= routes
+            && refreshed_at.is_none_or(|at| now >= *at + needed)
+        {
+            self.neighbors.settle(origin, needed, now);
+        }
+        self.release_answered_next_hops();
+    }
+
+    /// Releases the stale next hops that are dead, or whose neighbours have returned.
+    fn release_answered_next_hops(&mut self) {
+        // BGP's next hops may wait for OSPF's.
+        for origin in [Origin::Ospf, Origin::Bgp] {
+            let gateways = self.held.gateways(origin).map(|(gateway, _)| gateway);
+            let answered = gateways.filter(|&gateway| {
+                self.neighbors.is_dead(gateway)
+                    || self.neighbors.have_suppliers_answered(origin, gateway)
+                        && !self.waits_for_ospf(origin, gateway)
+            });
+            let answered = answered.collect();
+            let changed = self.held.release(origin, &answered);
+            self.update_released_routes(origin, changed);
+        }
+    }
+
+    /// Whether the routes of `origin` through `gateway` cannot come back before a neighbour has returned to OSPF.
+    fn waits_for_ospf(&self, origin: Origin, gateway: Gateway) -> bool {
+        match origin {
+            Origin::Ospf => !self.neighbors.was_heard_by_ospf(gateway),
+            Origin::Bgp => {
+                self.held.holds_gateway(Origin::Ospf, gateway)
+                    && self.neighbors.may_resolve_bgp_next_hops(gateway)
+            }
+            Origin::Connected | Origin::Static | Origin::Isis | Origin::Rip | Origin::Other => {
+                false
+            }
+        }
+    }
+
+    /// A restarted OSPF daemon does not know which neighbours it had, so it may report completion without some.
+    fn with_awaited_gateways(
+        &self,
+        origin: Origin,
+        progress: ConvergenceProgress,
+    ) -> ConvergenceProgress {
+        let gateways = self.held.gateways(origin);
+        let awaited =
+            gateways.filter(|&(it, is_stale)| is_stale && self.waits_for_ospf(origin, it));
+        let awaited: Vec<_> = awaited
+            .map(|(gateway, _)| format!("OSPF neighbor {}", gateway.address))
+            .collect();
+        match progress {
+            ConvergenceProgress::Complete { .. } if !awaited.is_empty() => {
+                ConvergenceProgress::Waiting(awaited)
+            }
+            ConvergenceProgress::Complete { .. } | ConvergenceProgress::Waiting(_) => progress,
+        }
+    }
+
+    fn update_released_routes(&mut self, origin: Origin, prefixes: Vec<IpNet>) {
+        let before = self.learnt.count_by_origin(origin);
+        let is_configured = self.protocols.contains_key(&origin);
+        for prefix in prefixes {
+            let announced = self.announced_path(prefix);
+            let announced = announced.filter(|it| is_configured || it.origin() != origin);
+            self.update_learnt(prefix, announced);
+        }
+        *self.routes_removed.entry(origin).or_default() +=
+            before.saturating_sub(self.learnt.count_by_origin(origin));
+    }
+
+    fn announced_path(&mut self, prefix: IpNet) -> Option<Arc<Path>> {
+        self.selected.as_mut()?.path_of(prefix)
+    }
+
+    /// Sets the route of `prefix` from its stale next hops and the path that zebra has `announced`.
+    fn update_learnt(&mut self, prefix: IpNet, announced: Option<Arc<Path>>) {
+        let path = self
+            .held
+            .forwarding_path(prefix, announced, &self.links_down);
+        // An unchanged route keeps its age, and causes no update.
+        let both = self.learnt.get(prefix).zip(path.as_ref());
+        if !both.is_some_and(|(known, path)| known.eq_ignoring_age(path)) {
+            self.learnt.set(prefix, path);
         }
     }
 
@@ -257,13 +354,13 @@ impl Rib {
         for message in messages {
             match message {
                 Message::NextHopUpdate(id, object) => selected.set_next_hop_object(id, object),
-                Message::Withdrawal(prefix) => self.withdraw(&mut selected, prefix),
+                Message::Withdrawal(prefix) => self.withdraw(&mut selected, prefix, now),
                 Message::Route {
                     prefix,
                     protocol,
                     via,
                 } => match origin_of_protocol(protocol) {
-                    None => self.withdraw(&mut selected, prefix),
+                    None => self.withdraw(&mut selected, prefix, now),
                     Some(origin) => {
                         let attributes = RouteAttributes {
                             origin,
@@ -271,13 +368,7 @@ impl Rib {
                             is_v6: prefix.addr().is_ipv6(),
                             via,
                         };
-                        // This route may only be replacing one whose daemon has exited.
-                        let before = selected.get(prefix);
-                        if before
-                            .is_some_and(|it| it.origin != origin && self.is_from_exited_daemon(it))
-                        {
-                            self.withdraw(&mut selected, prefix);
-                        }
+                        self.hold_if_daemon_exited(prefix, selected.get(prefix));
                         self.install(prefix, selected.insert(prefix, attributes), now);
                     }
                 },
@@ -293,47 +384,34 @@ impl Rib {
         self.daemon_exits.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Whether a route came from a daemon that has since exited, while the restarted daemon has not converged.
-    fn is_from_exited_daemon(&self, attributes: &RouteAttributes) -> bool {
-        attributes.daemon_exit_count_when_learnt < self.daemon_exit_count(attributes.origin)
-            && self.is_retaining_stale_routes(attributes.origin)
+    /// Holds the route of `prefix` if zebra replaces or withdraws one that came from a daemon that has since exited. No
+    /// neighbour has withdrawn its next hops.
+    fn hold_if_daemon_exited(&mut self, prefix: IpNet, replaced: Option<&RouteAttributes>) {
+        let is_orphaned = replaced.is_some_and(|it| {
+            it.daemon_exit_count_when_learnt < self.daemon_exit_count(it.origin)
+                && self.is_retaining_stale_routes(it.origin)
+        });
+        if is_orphaned && let Some(path) = self.learnt.get(prefix) {
+            self.held.hold(prefix, path);
+        }
     }
 
+    /// Applies zebra's `path` for `prefix`; `None` if it has no usable next hop.
     fn install(&mut self, prefix: IpNet, path: Option<Arc<Path>>, now: Instant) {
-        let Some(path) = path else {
-            // Keep a stale route, because the new route's next hops may still arrive.
-            if self.stale.get(prefix).is_none() {
-                self.learnt.set(prefix, None);
-            }
-            return;
-        };
-        // Do not replace a stale BGP route with an OSPF route just because OSPF has reconverged first.
-        let stale = self.stale.get(prefix);
-        if stale.is_some_and(|stale| stale.distance() < path.distance()) {
-            return;
-        }
-        if self.stale.set(prefix, None).is_some()
+        if self.held.confirm(prefix, path.as_deref())
+            && let Some(path) = &path
             && let Some(protocol) = self.protocols.get_mut(&path.origin())
         {
             protocol.on_route_refreshed(now);
             self.last_refreshed_at.insert(path.origin(), now);
         }
-        // An unchanged route keeps its age, and causes no update.
-        let known = self.learnt.get(prefix);
-        if !known.is_some_and(|known| known.eq_ignoring_age(&path)) {
-            self.learnt.set(prefix, Some(path));
-        }
+        self.update_learnt(prefix, path);
     }
 
-    fn withdraw(&mut self, selected: &mut ZebraSelectedRoutes, prefix: IpNet) {
-        let Some(attributes) = selected.remove(prefix) else {
-            return;
-        };
-        if self.is_from_exited_daemon(&attributes) {
-            // Zebra withdraws the routes of a daemon that has exited. Retain them: no neighbour has withdrawn them.
-            self.stale.set(prefix, self.learnt.get(prefix).cloned());
-        } else if self.stale.get(prefix).is_none() {
-            self.learnt.set(prefix, None);
+    fn withdraw(&mut self, selected: &mut ZebraSelectedRoutes, prefix: IpNet, now: Instant) {
+        if let Some(attributes) = selected.remove(prefix) {
+            self.hold_if_daemon_exited(prefix, Some(&attributes));
+            self.install(prefix, None, now);
         }
     }
 
@@ -342,7 +420,7 @@ impl Rib {
         for origin in Origin::ALL {
             let cause = match self.protocols.get(&origin) {
                 None => {
-                    (self.stale.count_by_origin(origin) > 0).then_some(SweepCause::NotConfigured)
+                    (self.stale().count_by_origin(origin) > 0).then_some(SweepCause::NotConfigured)
                 }
                 Some(protocol) => self
                     .hold_deadline(origin)
@@ -360,11 +438,9 @@ impl Rib {
         cause: SweepCause,
         now: Instant,
     ) -> StaleRouteSweep {
-        let stale = self.stale.clone();
-        for route in stale.iter().filter(|route| route.path.origin() == origin) {
-            self.remove_stale_route(route.prefix, origin);
-        }
-        self.unreachable_neighbors.retain(|it| it.origin != origin);
+        let changed = self.held.release_all(origin);
+        self.update_released_routes(origin, changed);
+        self.neighbors.on_end_of_hold(origin);
         let protocol = self.protocols.get_mut(&origin);
         let before =
             protocol.map(|it| core::mem::replace(it, Convergence::Converged { since: now }));
@@ -373,7 +449,7 @@ impl Rib {
             origin,
             cause,
             retention_time: now.saturating_since(since.unwrap_or(now)),
-            routes_removed: stale.count_by_origin(origin),
+            routes_removed: self.routes_removed.remove(&origin).unwrap_or_default(),
             routes_kept: self.learnt.count_by_origin(origin),
         }
     }

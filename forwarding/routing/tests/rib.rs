@@ -8,7 +8,7 @@ use std::time::Duration;
 use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
 use proptest::prelude::*;
-use routing::{ConvergenceProgress, Event, Rib, StaleRouteSweep, SweepCause, UnreachableNeighbor};
+use routing::{ConvergenceProgress, Event, Neighbor, Rib, StaleRouteSweep, SweepCause};
 use types::{Giid, Instant};
 use wire::fpm::{Hop, Message, NextHopObject, RouteNextHops, RouteProtocol};
 
@@ -16,14 +16,14 @@ const STALE_ROUTE_HOLD_TIME: Duration = Duration::from_mins(2);
 const DEVICE_IFINDEX: u32 = 7;
 
 #[test]
-fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
+fn takeover_adds_new_prefixes_at_once_and_sweeps_stale_routes_after_end_of_rib() {
     let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
     node.receive_fpm_messages([bgp_route(1, 10), bgp_route(2, 11), bgp_route(4, 10)]);
     assert_eq!(
         node.prefix_and_gateway_last_octets(),
-        [(1, 10), (2, 11), (3, 10), (4, 10)]
+        [(1, 10), (2, 10), (3, 10), (4, 10)]
     );
-    assert_eq!(node.stale_prefix_last_octets(), [3]);
+    assert_eq!(node.stale_prefix_last_octets(), [2, 3]);
     node.advance_seconds(100);
     let awaits = ConvergenceProgress::Waiting(vec!["End-of-RIB".to_owned()]);
     assert_eq!(
@@ -106,7 +106,7 @@ fn stale_routes_lose_an_unreachable_gateway_even_if_they_are_inherited_again() {
     inherited.insert_if_better(host_prefix(3), multipath);
     let mut node = RibFixture::with_inherited_routes(&[]);
     node.handle(Event::InheritedRoutes(inherited.clone()));
-    let neighbor = UnreachableNeighbor {
+    let neighbor = Neighbor {
         origin: Origin::Bgp,
         address: [203, 0, 113, 10].into(),
         interface: Some(Giid(2)),
@@ -229,13 +229,13 @@ fn stale_route_is_used_until_the_next_hops_of_its_replacement_arrive() {
         ),
         (vec![(1, 10)], vec![1])
     );
-    node.receive_fpm_messages([next_hop_object(13, 23), next_hop_object(11, 21)]);
+    node.receive_fpm_messages([next_hop_object(13, 23), next_hop_object(11, 10)]);
     assert_eq!(
         (
             node.prefix_and_gateway_last_octets(),
             node.stale_prefix_last_octets()
         ),
-        (vec![(1, 21), (1, 23)], vec![])
+        (vec![(1, 10), (1, 23)], vec![])
     );
     let path = node.rib.learnt().get(host_prefix(1)).unwrap();
     assert!(path.target().hops().iter().map(|hop| hop.weight).eq([1, 3]));
@@ -283,7 +283,10 @@ proptest! {
             }
             node.handle(event);
             let learnt = node.rib.learnt();
-            prop_assert!(node.rib.stale().iter().all(|route| learnt.get(route.prefix) == Some(route.path)));
+            for route in node.rib.stale().iter() {
+                let used = learnt.get(route.prefix).unwrap().target().hops();
+                prop_assert!(route.path.target().hops().iter().all(|hop| used.contains(hop)));
+            }
         }
         node.converge(Origin::Bgp);
         node.converge(Origin::Ospf);
@@ -398,6 +401,16 @@ impl RibFixture {
     }
 
     fn converge(&mut self, origin: Origin) {
+        let neighbors = (0..=u8::MAX).map(|host| Neighbor {
+            origin,
+            address: [203, 0, 113, host].into(),
+            interface: Some(Giid(2)),
+        });
+        self.handle(Event::NeighborsHeard {
+            origin,
+            neighbors: neighbors.collect(),
+            routes: 0,
+        });
         self.report_convergence_complete(origin, 0);
         self.advance_seconds(10);
         assert_eq!(self.report_convergence_complete(origin, 0).len(), 1);

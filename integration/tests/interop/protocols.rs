@@ -3,6 +3,7 @@
 mod bfd;
 mod both;
 mod commits;
+mod next_hops;
 mod options;
 mod provider;
 mod read_only;
@@ -100,6 +101,12 @@ pub(crate) const CASES: &[Case] = &[
     .mark_as_slow()
     .with_timeout(Duration::from_mins(9)),
     case!(bfd::ospfv3_adjacency_ends_when_bfd_fails).mark_as_slow(),
+    case!(next_hops::equal_cost_bgp_paths_survive_a_node_failure),
+    case!(next_hops::equal_cost_bgp_paths_survive_a_switchover).mark_as_slow(),
+    case!(next_hops::equal_cost_bgp_paths_survive_a_daemon_restart).mark_as_slow(),
+    case!(next_hops::equal_cost_ospf_paths_survive_a_node_failure).mark_as_slow(),
+    case!(next_hops::bgp_backup_that_returns_first_takes_no_session).mark_as_slow(),
+    case!(next_hops::ospf_backup_takes_no_session_in_a_daemon_restart).mark_as_slow(),
     case!(read_only::frr_restarts_with_a_read_only_data_directory),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(killing_any_frr_daemon_loses_no_packets)

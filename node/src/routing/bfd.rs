@@ -16,7 +16,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ::bfd::{NeighborCheckpoint, SessionKey};
-use ::routing::UnreachableNeighbor;
+use ::routing::Neighbor;
 use config::valid::RoutingPlacement;
 use fib::Origin;
 use forwarding::{PuntHandle, PuntService, PuntedFrame, Subscription};
@@ -303,7 +303,7 @@ impl BfdActor {
             }
             Output::EndAdjacency(_) => self.close_bgp_session(neighbor),
             Output::DropStaleRoutes(origin) => {
-                let command = RoutingCommand::DropStaleRoutesOf(UnreachableNeighbor {
+                let command = RoutingCommand::DropStaleRoutesOf(Neighbor {
                     origin,
                     address: neighbor,
                     interface,

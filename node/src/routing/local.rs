@@ -9,15 +9,15 @@ use std::time::Duration;
 use config::valid::{GracefulRestartMode, RoutingProtocols};
 use fib::Origin;
 use forwarding::FrrPacketFilter;
-use frr::{DesiredState, FrrStack, Plan, PlanInputs, Status};
-use routing::{Event, Rib, TrackedOrRecursiveRoute};
+use frr::{DesiredState, FrrStack, Holds, Plan, PlanInputs, Status};
+use routing::{Event, Gateway, Rib, TrackedOrRecursiveRoute};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use super::replica::RouteReplica;
-use super::{RoutingContext, StaleRouteSweepRecord, socket_directory};
+use super::{RoutingContext, StaleRouteSweepRecord, bgp_neighbors, socket_directory};
 use crate::plan::routes::ConfiguredRouting;
 use crate::process::format::millis;
 
@@ -25,6 +25,8 @@ use crate::process::format::millis;
 const EVENT_QUEUE_CAPACITY: usize = 16;
 /// Delay before retrying to create FRR's network namespaces.
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the BGP neighbours are located during a hold. That reads the whole neighbour table.
+const LOCATE_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct LocalRoutingStack {
@@ -37,6 +39,7 @@ pub(super) struct LocalRoutingStack {
     /// For each BGP neighbour: since when it has had this node's routes, and whether it is a graceful restart helper.
     bgp_announcements: BTreeMap<IpAddr, (Instant, bool)>,
     collision_guard: frr::BgpCollisionGuard,
+    bgp_neighbors_located_at: Option<Instant>,
 }
 
 pub(super) struct FrrStackInputs {
@@ -80,6 +83,30 @@ impl LocalRoutingStack {
         let event = Some(Event::Configured(origins, protocols.stale_fib_hold_time));
         let before = std::mem::replace(&mut self.last_config_event, event.clone());
         event.filter(|_| before != self.last_config_event)
+    }
+
+    /// Returns the event that locates the BGP neighbours for the RIB, if one is due.
+    pub(super) fn locate_bgp_neighbors(
+        &mut self,
+        ctx: &RoutingContext,
+        intent: &ConfiguredRouting,
+    ) -> Option<Event> {
+        let (bgp, now) = (intent.protocols.as_ref()?.bgp.as_ref()?, ctx.clock.now());
+        let located_at = self.bgp_neighbors_located_at;
+        if !self.rib.is_retaining_stale_routes(Origin::Bgp)
+            || located_at.is_some_and(|at| now < at + LOCATE_INTERVAL)
+        {
+            return None;
+        }
+        self.bgp_neighbors_located_at = Some(now);
+        let hosts = ctx.data_plane.status().neighbors().into_iter();
+        let hosts = hosts.filter(|it| it.ip.is_ipv6()).map(|host| {
+            let (interface, address) = (host.interface, host.ip);
+            (Gateway { interface, address }, host.mac)
+        });
+        let tables = ctx.data_plane.routes().configured_and_dynamic_fibs();
+        let locations = bgp_neighbors::locate(bgp, &tables, &hosts.collect());
+        Some(Event::BgpNeighborsLocated(locations))
     }
 
     /// Waits for the FRR stack's next route event, or returns `None` when its status changes. Cancel safe.
@@ -190,8 +217,11 @@ impl LocalRoutingStack {
             plan: Arc::clone(&run.desired.get().plan),
             may_start_daemons: version.is_some(),
             links_down,
-            converging_protocols: holding.map(|(origin, _)| *origin).collect(),
-            unreachable_neighbors: unreachable.map(|it| (it.origin, it.address)).collect(),
+            holds: Holds {
+                protocols: holding.map(|(origin, _)| *origin).collect(),
+                unreachable_neighbors: unreachable.map(|it| (it.origin, it.address)).collect(),
+                returned_neighbors: self.rib.returned_neighbors().clone(),
+            },
         });
         self.filter_graceful_restart_packets(&intent, now);
     }
@@ -202,8 +232,7 @@ impl LocalRoutingStack {
         let Some(run) = &mut self.instance else {
             return;
         };
-        let protocol = self.rib.protocols().get(&Origin::Bgp);
-        let is_held = protocol.is_some_and(|it| it.stale_routes_held_since().is_some());
+        let is_held = self.rib.is_retaining_stale_routes(Origin::Bgp);
         let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
         let bgp =
             bgp.filter(|it| is_held && it.graceful_restart_mode == GracefulRestartMode::Enabled);

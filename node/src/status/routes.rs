@@ -113,7 +113,9 @@ impl RouteTables {
                 path: self.forwarding_path(route.prefix, route.path),
                 ..route
             };
-            self.route_rows(route.prefix, route.path, self.staleness_label(route))
+            self.route_rows(route.prefix, route.path, |hop| {
+                self.staleness_label(route, hop)
+            })
         };
         let (routes, address) = match filter {
             FibFilter::First(limit) => {
@@ -145,7 +147,7 @@ impl RouteTables {
         let stack = self.snapshot.frr_stack.iter();
         let learnt = stack.flat_map(|_| self.snapshot.learned_routes.iter());
         let learnt = learnt.filter(|route| {
-            is_wanted(route.path.origin()) && self.staleness_label(*route) == "fresh"
+            is_wanted(route.path.origin()) && self.staleness_label(*route, None) == "fresh"
         });
         let learnt = learnt
             .take(filter.limit)
@@ -162,7 +164,7 @@ impl RouteTables {
             let is_selected =
                 best.is_some_and(|it| self.forwarding_path(*prefix, it).eq_ignoring_age(path));
             let state = if is_selected { "selected" } else { "beaten" };
-            self.route_rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
+            self.route_rows(*prefix, path, |_| obstacle.as_deref().unwrap_or(state))
         });
         let sources = sources.into_iter().map(|(_, source)| source);
         RibReply {
@@ -181,10 +183,14 @@ impl RouteTables {
         Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured).routes))
     }
 
-    fn staleness_label(&self, route: fib::Route<'_>) -> &'static str {
+    /// The state of one next hop of `route`, or of the whole route if `hop` is `None`.
+    fn staleness_label(&self, route: fib::Route<'_>, hop: Option<&fib::NextHop>) -> &'static str {
+        let is_in = |stale: &Arc<Path>| hop.is_none_or(|it| stale.target().hops().contains(it));
         match (route.path.learned_at_unix_s(), &self.snapshot.frr_stack) {
             (Some(_), None) => "copy",
-            (Some(_), Some(stack)) if stack.stale_routes.get(route.prefix).is_some() => "stale",
+            (Some(_), Some(stack)) if stack.stale_routes.get(route.prefix).is_some_and(is_in) => {
+                "stale"
+            }
             (Some(_), Some(_)) | (None, _) => "fresh",
         }
     }
@@ -279,7 +285,12 @@ impl RouteTables {
         all
     }
 
-    fn route_rows(&self, prefix: IpNet, path: &Path, state: &str) -> Vec<Route> {
+    fn route_rows<'a>(
+        &self,
+        prefix: IpNet,
+        path: &Path,
+        state_of: impl Fn(Option<&fib::NextHop>) -> &'a str,
+    ) -> Vec<Route> {
         let blackhole = Route {
             prefix: prefix.to_string(),
             via: "blackhole".to_owned(),
@@ -290,7 +301,7 @@ impl RouteTables {
             since_unix_ms: path
                 .learned_at_unix_s()
                 .map(|second| u64::from(second) * 1000),
-            state: state.to_owned(),
+            state: state_of(None).to_owned(),
         };
         let by = |hop: &fib::NextHop| Route {
             via: hop
@@ -299,7 +310,7 @@ impl RouteTables {
             interface: self.interface_names.get(&hop.interface).cloned(),
             weight: hop.weight.into(),
             state: if hop.gateway.is_none() || self.is_live(hop) {
-                state
+                state_of(Some(hop))
             } else {
                 "dead"
             }

@@ -54,6 +54,9 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
         format!("bgp router-id {}", inputs.protocols.router_id),
         "bgp log-neighbor-changes".to_owned(),
         "no bgp default ipv4-unicast".to_owned(),
+        // Otherwise the order in which the neighbours return after a takeover would decide between their paths.
+        "bgp bestpath compare-routerid".to_owned(),
+        "bgp deterministic-med".to_owned(),
         // Otherwise End-of-RIB might be sent before zebra has confirmed the route.
         "no bgp network import-check".to_owned(),
         format!("timers bgp {} {hold}", hold / 3),
