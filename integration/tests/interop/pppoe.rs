@@ -11,7 +11,9 @@ use lab::harness::{Case, case};
 use dialing::{
     dials_and_forwards, redials_when_the_provider_ends_restarts_or_renumbers,
     rejected_password_is_reported_and_corrected_by_a_commit,
-    removal_under_traffic_ends_the_session, silent_provider_is_reported_and_causes_no_failover,
+    removal_under_traffic_ends_the_session, session_shares_its_address_with_the_lan,
+    silent_provider_is_reported_and_causes_no_failover,
+    traffic_keeps_a_session_without_echo_replies,
 };
 use failover::{
     session_survives_a_lost_quorum_and_a_cold_start, session_survives_failovers_and_switchovers,
@@ -35,6 +37,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(switchover_loses_no_packets)
         .mark_as_slow()
         .run_alone(),
+    case!(traffic_keeps_a_session_without_echo_replies).mark_as_slow(),
+    case!(session_shares_its_address_with_the_lan).mark_as_slow(),
     case!(session_works_through_the_peer).mark_as_slow(),
     case!(full_size_packets_pass_with_rfc_4638).mark_as_slow(),
     case!(session_survives_failovers_and_switchovers),

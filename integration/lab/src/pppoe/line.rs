@@ -20,6 +20,8 @@ const TAG_MAX_PAYLOAD: u16 = 0x0120;
 
 const PPP_IPV4: u16 = 0x0021;
 const PPP_IPV6: u16 = 0x0057;
+/// The protocol number of LCP, and the code of an Echo-Request.
+const LCP_ECHO_REQUEST: [u8; 3] = [0xc0, 0x21, 9];
 const ETHER_TYPE_IPV4: u16 = 0x0800;
 const ETHER_TYPE_IPV6: u16 = 0x86dd;
 const IPV6_HEADER_BYTES: usize = 40;
@@ -31,6 +33,7 @@ pub(super) struct Line {
     pub(super) counters: Counters,
     pub(super) session: Option<Session>,
     pub(super) is_silent: bool,
+    pub(super) ignores_echo_requests: bool,
     /// The frames to send to the client.
     pub(super) to_client: Vec<Vec<u8>>,
     /// The frames to deliver to the session device.
@@ -46,6 +49,7 @@ impl Line {
             counters: Counters::default(),
             session: None,
             is_silent: false,
+            ignores_echo_requests: false,
             to_client: Vec::new(),
             to_host: Vec::new(),
             // The two bytes of an ID differ, so that a wrong byte order shows.
@@ -66,6 +70,9 @@ impl Line {
         } else if !self.is_silent && [self.mac, MacAddr::BROADCAST].contains(&destination) {
             let handled = Frame::parse(bytes).and_then(|frame| match ether_type {
                 DISCOVERY => self.handle_discovery(&frame),
+                _ if self.ignores_echo_requests && frame.payload.starts_with(&LCP_ECHO_REQUEST) => {
+                    Some(())
+                }
                 _ => self.handle_session_frame(&frame),
             });
             self.counters.malformed_frames += u64::from(handled.is_none());

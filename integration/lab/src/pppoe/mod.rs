@@ -214,6 +214,11 @@ impl AccessConcentrator {
         self.relay.line.lock().is_silent = is_silent;
     }
 
+    /// Stops answering the client's echo requests, as a busy concentrator does. Packets still pass.
+    pub fn ignore_echo_requests(&self) {
+        self.relay.line.lock().ignores_echo_requests = true;
+    }
+
     /// Sets the password of later sessions.
     pub fn set_password(&self, password: &str) {
         password.clone_into(&mut self.relay.line.lock().options.password);

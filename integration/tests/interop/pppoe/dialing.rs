@@ -85,6 +85,33 @@ pub(super) fn silent_provider_is_reported_and_causes_no_failover(sandbox: &Sandb
     })
 }
 
+pub(super) fn traffic_keeps_a_session_without_echo_replies(sandbox: &Sandbox) -> Result<()> {
+    RigOptions::with_settings(format!("{UPLINK} pppoe echo-failures 4")).run(sandbox, |rig| {
+        let active = rig.start()?;
+        let flow = RouteProbe::start(&rig.pair, SERVER.into())?;
+        flow.wait_for_reply()?;
+        rig.provider.ignore_echo_requests();
+        rig.pair
+            .expect_no_failover(active, Duration::from_secs(8))?;
+        flow.wait_for_reply()?;
+        rig.expect_sessions(1)
+    })
+}
+
+/// The provider routes a /29 to the LAN, and assigns the router's address in it to the session.
+pub(super) fn session_shares_its_address_with_the_lan(sandbox: &Sandbox) -> Result<()> {
+    let lan = UPLINK.replace("wan", "lan");
+    let settings = format!("{lan} address {WAN_ADDRESS} prefix-length 29");
+    RigOptions::with_settings(settings).run(sandbox, |rig| {
+        rig.start()?;
+        rig.connect()?;
+        let client = &rig.pair.network.client;
+        run_on_host(client, "ip address add 203.0.113.4/29 dev lan0")?;
+        run_on_host(client, &format!("ping -c 1 -w 10 {WAN_ADDRESS}"))?;
+        rig.connect().map(drop)
+    })
+}
+
 pub(super) fn rejected_password_is_reported_and_corrected_by_a_commit(
     sandbox: &Sandbox,
 ) -> Result<()> {
