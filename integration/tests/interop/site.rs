@@ -7,6 +7,7 @@ mod block_list;
 mod broadband;
 mod clients;
 mod denied;
+mod equipment;
 mod fairness;
 mod faults;
 mod layout;
@@ -43,6 +44,15 @@ use broadband::cases::{
     broadband_site_survives_a_failover_and_a_new_prefix,
     broadband_site_works_over_its_second_uplink,
     broadband_site_works_when_each_node_loses_a_different_link,
+};
+use equipment::cases::{
+    broadband_site_is_protected_with_source_pruning,
+    broadband_site_keeps_its_session_whichever_port_forwards_first,
+    broadband_site_works_on_a_node_with_a_hung_disk, broadband_site_works_with_padded_frames,
+    extended_site_works_while_both_disks_are_hung, hung_disk_on_the_active_node_stops_no_service,
+    services_work_while_an_upload_fills_the_card,
+    site_is_protected_behind_a_switch_that_returns_frames, source_mac_filter_is_reported,
+    standby_that_boots_behind_blocked_ports_leaves_the_role,
 };
 use fairness::{
     guest_flooding_all_router_services_does_not_affect_other_hosts,
@@ -135,6 +145,16 @@ pub(crate) const CASES: &[Case] = &[
     case!(broadband_site_fails_over_from_a_dead_pppoe_port).mark_as_slow(),
     case!(broadband_site_is_not_protected_by_a_standby_with_a_dead_pppoe_port).mark_as_slow(),
     case!(broadband_site_works_when_each_node_loses_a_different_link).mark_as_slow(),
+    case!(broadband_site_keeps_its_session_whichever_port_forwards_first)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    case!(site_is_protected_behind_a_switch_that_returns_frames).mark_as_slow(),
+    case!(broadband_site_is_protected_with_source_pruning).mark_as_slow(),
+    case!(source_mac_filter_is_reported).mark_as_slow(),
+    case!(services_work_while_an_upload_fills_the_card).mark_as_slow(),
+    case!(broadband_site_works_with_padded_frames).mark_as_slow(),
+    case!(broadband_site_works_on_a_node_with_a_hung_disk).mark_as_slow(),
+    case!(extended_site_works_while_both_disks_are_hung).mark_as_slow(),
     case!(foreign_vrrp_router_stops_no_service).mark_as_slow(),
     case!(only_a_failed_node_is_replaced_after_a_refusal_or_carrier_loss).mark_as_slow(),
     case!(wan_dhcp_lease_survives_a_clock_step).mark_as_slow(),
@@ -160,6 +180,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(broadband_site_survives_a_failover_and_a_new_prefix),
     case!(logout_revocation_and_timed_commit_hold_through_a_takeover).mark_as_slow(),
     case!(firewall_rules_hold_without_a_quorum).mark_as_slow(),
+    case!(standby_that_boots_behind_blocked_ports_leaves_the_role),
+    case!(hung_disk_on_the_active_node_stops_no_service),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
     case!(link_that_cannot_receive_causes_a_failover).mark_as_slow(),

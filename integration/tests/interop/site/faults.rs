@@ -35,7 +35,11 @@ pub(super) enum NodeFault {
     /// The machine reboots with a damaged control store. The repair deletes the copy that the node has quarantined.
     BootWithDamagedStore,
     BootWithDamagedLeases,
+    /// The machine reboots, and its switch ports have a carrier but forward nothing, as under spanning tree.
+    BootBehindBlockedPorts,
     DiskFull,
+    /// Every write to the disk or the log blocks.
+    DiskHung,
     ClockStep {
         hours: i32,
     },
@@ -48,6 +52,12 @@ pub(super) enum NodeFault {
     DeadVlan(u16),
     /// All switch ports of the node silently drop frames, including that of the HA link.
     Isolated,
+    /// The node's shared switch ports return its broadcasts and multicasts, as a hypervisor may.
+    SwitchReturnsFrames,
+    /// The node's shared cards drop the frames whose source is in their own receive filter.
+    SourcePruning,
+    /// The node's shared switch ports drop the frames whose source is not the card's own address.
+    SourceMacFilter,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -96,6 +106,7 @@ impl NodeFault {
                 | Self::BootWithReadOnlyDisk
                 | Self::BootWithDamagedStore
                 | Self::BootWithDamagedLeases
+                | Self::BootBehindBlockedPorts
         )
     }
 
@@ -106,11 +117,14 @@ impl NodeFault {
             | Self::Reboot
             | Self::Killed
             | Self::Paused
+            | Self::BootBehindBlockedPorts
             | Self::Isolated => {
                 vec!["peer"]
             }
             Self::BootWithoutHaAddress => show_ha_keywords_for_link_fault(layout, HA_DEVICE),
             Self::BootWithReadOnlyDisk | Self::DiskFull => vec!["storage", "disk", "read-only"],
+            Self::DiskHung => vec!["disk"],
+            Self::SwitchReturnsFrames | Self::SourcePruning | Self::SourceMacFilter => vec!["MAC"],
             Self::BootWithDamagedStore => vec!["store"],
             Self::BootWithDamagedLeases => vec!["lease", "leases"],
             Self::ClockStep { .. } => vec!["clock", "clocks"],
@@ -161,7 +175,7 @@ pub(super) fn node_faults(faults: &[Fault], side: Side, layout: SiteLayout) -> V
         devices.map(|it| NodeFault::Link(it, fault)).collect()
     };
     let expand = |fault: &Fault| match *fault {
-        Fault::Node(at, NodeFault::Isolated) if at == side => {
+        Fault::Node(at, NodeFault::Isolated | NodeFault::BootBehindBlockedPorts) if at == side => {
             links(LinkFault::DropsAllFrames, true)
         }
         Fault::Node(at, NodeFault::PowerCutWithDirectHaCable) if at == side => {

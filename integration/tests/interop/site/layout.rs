@@ -41,6 +41,7 @@ pub(super) const SETUP_ARGS: &str =
 
 /// The options from which a whole-site test builds its network and cluster.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(super) struct SiteSpec {
     pub(super) layout: SiteLayout,
     pub(super) has_witness: bool,
@@ -48,6 +49,10 @@ pub(super) struct SiteSpec {
     pub(super) allows_xdp: bool,
     /// Whether the nodes run under libfaketime, so that their wall clocks can be stepped.
     pub(super) uses_faketime: bool,
+    /// Whether the nodes run with the library that makes their disks hang.
+    pub(super) has_hanging_disks: bool,
+    /// Whether the nodes' shared devices pad short frames and can be full. They never lose their carrier.
+    pub(super) has_real_cards: bool,
     /// The release that runs until a member is upgraded to the binary under test.
     pub(super) release: Option<Release>,
 }
@@ -59,6 +64,8 @@ impl SiteSpec {
             has_witness: false,
             allows_xdp: false,
             uses_faketime: false,
+            has_hanging_disks: false,
+            has_real_cards: false,
             release: None,
         }
     }
@@ -90,6 +97,13 @@ impl SiteSpec {
             .output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(String::from_utf8(output.stdout)? + addition)
+    }
+
+    pub(super) fn with_hanging_disks(self) -> Self {
+        Self {
+            has_hanging_disks: true,
+            ..self
+        }
     }
 
     pub(super) fn with_witness(self) -> Self {

@@ -20,6 +20,7 @@ use types::MacAddr;
 
 use super::broadband::dynamic_dns;
 use super::clients::tcp;
+use super::equipment;
 use super::faults::{LinkFault, NodeFault};
 use super::layout::{HA_DEVICE, SiteSpec};
 use super::topology::{Topology, bridge_name, connect_to_bridge, switch_port_name};
@@ -40,12 +41,14 @@ pub(super) struct Machine {
     process: Option<Process>,
     kernel: Option<PoweredOnState>,
     disk: TestFileSystem,
+    has_returned_frames: bool,
 }
 
 /// The state of a running machine that a power cut destroys: its network namespace, devices and host service.
 struct PoweredOnState {
     host: Host,
     devices: Vec<&'static str>,
+    cards: Vec<Process>,
     _host_service: tcp::TcpEchoServer,
 }
 
@@ -62,6 +65,7 @@ impl Machine {
             process: None,
             kernel: None,
             disk,
+            has_returned_frames: false,
         };
         machine.apply_faults(&topology.switch, &[NodeFault::Killed])?;
         Ok(machine)
@@ -142,6 +146,7 @@ impl Machine {
         } else if self.disk_filler_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
             fs::remove_file(self.disk_filler_path())?;
         }
+        self.set_disk_hung(has(NodeFault::DiskHung))?;
         if has(NodeFault::Killed) {
             self.process = None;
             return Ok(());
@@ -255,13 +260,18 @@ impl Machine {
             _host_service: tcp::TcpEchoServer::start(&host, SSH_PORT)?,
             host,
             devices: Vec::new(),
+            cards: Vec::new(),
         });
         Ok(())
     }
 
     fn apply_link_faults(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
-        let PoweredOnState { host, devices, .. } =
-            self.kernel.as_mut().context("the machine is off")?;
+        let PoweredOnState {
+            host,
+            devices,
+            cards,
+            ..
+        } = self.kernel.as_mut().context("the machine is off")?;
         let all = match self.member {
             Member::Node(_) => self.site.layout.devices(),
             Member::Witness => vec![HA_DEVICE],
@@ -277,9 +287,14 @@ impl Machine {
                 continue;
             }
             if !devices.contains(&device) {
-                let mac = MacAddr([2, 0, 0, 0, host_number(self.member), index]);
+                let mac = device_mac(self.member, index);
                 let bridge = bridge_name(self.site.layout, host.name(), device);
-                connect_to_bridge(switch, host, device, &bridge, Some(mac))?;
+                if self.site.has_real_cards && device != HA_DEVICE {
+                    let card = (&*host, device, mac);
+                    cards.push(equipment::connect_card(switch, card, &bridge, &self.home)?);
+                } else {
+                    connect_to_bridge(switch, host, device, &bridge, Some(mac))?;
+                }
                 devices.push(device);
                 if self.site.allows_xdp {
                     switch.host().enable_gro(&port)?;
@@ -291,7 +306,16 @@ impl Machine {
                 NetChange::Up(&port)
             };
             switch.host().apply(&[change])?;
+            let returns = device != HA_DEVICE && faults.contains(&NodeFault::SwitchReturnsFrames);
+            if returns || self.has_returned_frames {
+                let mode = if returns { "on" } else { "off" };
+                run_on_host(
+                    switch.host(),
+                    &format!("bridge link set dev {port} hairpin {mode}"),
+                )?;
+            }
         }
+        self.has_returned_frames = faults.contains(&NodeFault::SwitchReturnsFrames);
         if devices.contains(&HA_DEVICE) && !faults.contains(&NodeFault::BootWithoutHaAddress) {
             run_on_host(
                 host,
@@ -320,6 +344,24 @@ impl Machine {
         Ok(fs::rename(next, self.home.join("clock"))?)
     }
 
+    fn set_disk_hung(&self, is_hung: bool) -> Result<()> {
+        let flag = self.hung_disk_flag_path();
+        if is_hung {
+            ensure!(
+                self.site.has_hanging_disks,
+                "a hung disk needs `has_hanging_disks`"
+            );
+            fs::write(flag, "")?;
+        } else if flag.exists() {
+            fs::remove_file(flag)?;
+        }
+        Ok(())
+    }
+
+    fn hung_disk_flag_path(&self) -> PathBuf {
+        self.home.join("disk-hung")
+    }
+
     fn set_dnsmasq_installed(&self, is_installed: bool) -> Result<()> {
         let link = self.home.join("dnsmasq");
         if is_installed && !link.exists() {
@@ -338,6 +380,13 @@ impl Machine {
             Member::Witness => "witness",
         });
         command.arg("--config").arg(self.home.join("node.toml"));
+        let mut libraries = Vec::new();
+        if self.site.has_hanging_disks && self.member != Member::Witness {
+            libraries.push(equipment::hung_disk_library(&self.home)?);
+            command
+                .env("HUNG_DISK", &self.disk.path)
+                .env("HUNG_DISK_FLAG", self.hung_disk_flag_path());
+        }
         if self.site.uses_faketime && self.member != Member::Witness {
             let library = format!(
                 "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -347,12 +396,15 @@ impl Machine {
                 fs::exists(&library)?,
                 "{library} is missing: install libfaketime"
             );
+            libraries.push(library.into());
             command
-                .env("LD_PRELOAD", library)
                 .env("FAKETIME_TIMESTAMP_FILE", self.home.join("clock"))
                 .env("FAKETIME_CACHE_DURATION", "1")
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
                 .env("NO_FAKE_STAT", "1");
+        }
+        if !libraries.is_empty() {
+            command.env("LD_PRELOAD", std::env::join_paths(libraries)?);
         }
         self.process = Some(Process::start(
             self.host()?,
@@ -377,6 +429,11 @@ impl Machine {
     fn disk_filler_path(&self) -> PathBuf {
         self.disk.path.join("ballast")
     }
+}
+
+/// The MAC address of the `member`'s device with this `index` among its devices.
+pub(super) fn device_mac(member: Member, index: u8) -> MacAddr {
+    MacAddr([2, 0, 0, 0, host_number(member), index])
 }
 
 fn host_number(member: Member) -> u8 {

@@ -165,9 +165,9 @@ impl AvailabilityModel<'_> {
 
     fn has_working_local_link(self, side: Side, device: &str) -> bool {
         let faults = faults::node_faults(self.faults, side, self.layout);
-        !faults
-            .iter()
-            .any(|it| matches!(it, NodeFault::Link(at, _) if *at == device))
+        let is_filtered = device != HA_DEVICE && faults.contains(&NodeFault::SourceMacFilter);
+        let is_broken = |it: &NodeFault| matches!(it, NodeFault::Link(at, _) if *at == device);
+        !is_filtered && !faults.iter().any(is_broken)
     }
 
     fn has_none_of_faults(self, side: Side, any: &[NodeFault]) -> bool {

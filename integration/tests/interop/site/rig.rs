@@ -13,9 +13,10 @@ use lab::topology::Side;
 use lab::traffic::unix_nanos;
 use nix::sys::signal::Signal;
 
+use super::equipment;
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA_DEVICE, LAN_DEVICE, SiteSpec};
-use super::machine::{Machine, tandem_command};
+use super::machine::{Machine, device_mac, tandem_command};
 use super::model::AvailabilityModel;
 use super::timeline::log_event;
 use super::topology::{HOST_DEVICE, Topology, switch_port_name};
@@ -275,10 +276,37 @@ impl SiteCluster {
         Ok(())
     }
 
+    /// The frames that `fault` drops by their source MAC address on the shared ports of `side`, with their direction.
+    fn source_mac_drops(&self, side: Side, fault: NodeFault) -> Result<Vec<(String, LinkFault)>> {
+        let devices = self.topology.layout.devices().into_iter().zip(0..);
+        let mut drops = Vec::new();
+        for (device, index) in devices.filter(|(it, _)| *it != HA_DEVICE) {
+            let port = switch_port_name(side.name(), device);
+            let own = device_mac(Member::Node(side), index);
+            if fault == NodeFault::SourceMacFilter {
+                drops.push((
+                    format!("{port} ether saddr != {own}"),
+                    LinkFault::CannotSend,
+                ));
+            } else if fault == NodeFault::SourcePruning
+                && let Ok(host) = self.node(side)?.host()
+            {
+                let pruned = equipment::added_unicast_macs(host, device)?
+                    .into_iter()
+                    .chain([own]);
+                drops.extend(
+                    pruned.map(|it| (format!("{port} ether saddr {it}"), LinkFault::CannotReceive)),
+                );
+            }
+        }
+        Ok(drops)
+    }
+
     fn apply_switch_frame_drops(&self) -> Result<()> {
         let mut ports = Vec::new();
         for side in Side::BOTH {
             for fault in faults::node_faults(&self.faults, side, self.topology.layout) {
+                ports.extend(self.source_mac_drops(side, fault)?);
                 if let NodeFault::Link(device, fault) = fault {
                     ports.push((switch_port_name(side.name(), device), fault));
                 } else if let NodeFault::DeadVlan(vlan) = fault {

@@ -69,6 +69,9 @@ impl FaultSchedule {
             site.uses_faketime |= faults
                 .iter()
                 .any(|it| matches!(it, Fault::Node(_, NodeFault::ClockStep { .. })));
+            site.has_hanging_disks |= faults
+                .iter()
+                .any(|it| matches!(it, Fault::Node(_, NodeFault::DiskHung)));
             let kill = random.pick(&[
                 NodeFault::PowerCut,
                 NodeFault::PowerCutWithDirectHaCable,
@@ -125,7 +128,11 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     let mut groups: Vec<Vec<Fault>> = vec![
         node(&[PowerCut, PowerCutWithDirectHaCable, Reboot]),
         node(&[NodeFault::Killed, NodeFault::Paused]),
-        node(&[NodeFault::BootWithoutHaAddress, NodeFault::Isolated]),
+        node(&[
+            NodeFault::BootWithoutHaAddress,
+            NodeFault::BootBehindBlockedPorts,
+            NodeFault::Isolated,
+        ]),
         node(&[NodeFault::DiskFull, NodeFault::BootWithReadOnlyDisk]),
         node(&[
             NodeFault::DnsmasqKilled,
@@ -217,6 +224,8 @@ impl Random {
             2 => vec![fault, self.pick_fault(site, target)?],
             3 | 4 => vec![fault, self.pick_fault(site, target.other())?],
             5 if self.true_once_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS_FAULTS)?)],
+            // A hung disk comes alone, because no process can start on it.
+            5 => vec![Fault::Node(target, NodeFault::DiskHung)],
             6 if self.true_once_in(2) => vec![uplink_subnet_change_fault(site.layout)?],
             // A new prefix comes alone, for the same reason as a change of subnet.
             7 if site.layout.is_broadband() => {

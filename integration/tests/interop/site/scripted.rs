@@ -497,7 +497,7 @@ pub(super) fn expect_same_active_node(
 }
 
 /// Waits until both nodes report `fault` and neither reports `protected`.
-fn await_fault_report(run: &mut SiteRun<'_>, fault: Fault) -> Result<()> {
+pub(super) fn await_fault_report(run: &mut SiteRun<'_>, fault: Fault) -> Result<()> {
     let words = fault.expected_show_ha_keywords(run.cluster.topology.layout);
     run.check_invariants_until(
         &format!("both nodes to name one of {words:?}"),

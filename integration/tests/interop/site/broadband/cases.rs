@@ -125,7 +125,7 @@ pub(crate) fn broadband_site_works_when_each_node_loses_a_different_link(
 }
 
 /// Fails unless the PPPoE provider has seen one authentication and one MAC address, and no invalid frame.
-fn expect_first_session(run: &SiteRun<'_>) -> Result<()> {
+pub(in crate::site) fn expect_first_session(run: &SiteRun<'_>) -> Result<()> {
     let seen = run.cluster.topology.concentrator()?.counters();
     ensure!(
         (
