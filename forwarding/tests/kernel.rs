@@ -110,7 +110,7 @@ impl KernelFastPath {
                 is_to_svr_peer: false,
                 dst_mac,
                 src_mac,
-                device_mac: src_mac,
+                device_mac: Some(src_mac),
                 mtu,
             };
             self.next_hops.set(place, Some(next_hop));

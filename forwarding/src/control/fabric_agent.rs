@@ -12,7 +12,7 @@ use runtime::Shutdown;
 use types::shaping::QueueMark;
 use types::{DropReason, ForwardingState, Giid, Instant, PerGroup, VlanId};
 use wire::fabric::{InterfaceSharing, Message, OFFLOAD_HEADER_LEN, RelayReason, ReplayWindow};
-use wire::{arp, build, ndp};
+use wire::{arp, build, ndp, pppoe, sender_mark};
 
 use crate::control::context::DataPlaneContext;
 use crate::control::devices::RunningDataPlaneConfig;
@@ -69,6 +69,7 @@ struct PortForRelayedFrames {
     /// The interface that last queued a frame on this port. The next flush is added to its counters.
     last_interface: Giid,
     port: io::Result<Box<dyn Port>>,
+    control_port: Option<Box<dyn Port>>,
 }
 
 impl FabricThread {
@@ -210,6 +211,8 @@ impl FabricThread {
                     && let Ok(port) = &mut sender.port
                 {
                     sender.last_interface = interface;
+                    let control = sender.control_port.as_mut();
+                    let port = control.filter(|_| is_link_control(frame)).unwrap_or(port);
                     port.set_mark(mark);
                     return self.tagger.queue(port.as_mut(), vlan, frame, offload);
                 }
@@ -229,7 +232,9 @@ impl FabricThread {
         let (fabric, mut refused, mut down) = (&self.context.shared.fabric, 0, 0);
         for sender in self.send_ports.values_mut() {
             if let Ok(port) = &mut sender.port {
-                let flushed = port.flush();
+                let control = sender.control_port.as_mut().map(|it| it.flush());
+                let mut flushed = port.flush();
+                flushed.add(control.unwrap_or_default());
                 let usage = fabric.interface_usage(sender.last_interface);
                 usage.counters.tx_packets.add(flushed.packets);
                 usage.counters.tx_bytes.add(flushed.bytes);
@@ -368,10 +373,6 @@ impl FabricThread {
             self.context.shaper.request_flush();
         }
         let shared = &self.context.shared;
-        if usage == LinkUsage::ViaPeer {
-            let now = self.now();
-            shared.address_conflicts.lock().note_peer_link_use(id, now);
-        }
         if shared.fabric.interface_usage(id).set(usage) {
             log_link_usage_change(interface, usage);
             self.has_usage_changed = true;
@@ -401,7 +402,8 @@ impl FabricThread {
                 let name = &interface.plan.name;
                 tracing::warn!(interface = %name, %error, "cannot open this link for the peer node's fabric traffic");
             }
-            PortForRelayedFrames { last_interface: id, port } });
+            let control_port = self.context.devices.open_control_sender(device).ok().flatten();
+            PortForRelayedFrames { last_interface: id, port, control_port } });
         sender.port.is_ok()
     }
 
@@ -432,9 +434,15 @@ impl FabricThread {
                 IpAddr::V4(ip) => build::gratuitous_arp(&mut frame, arp::HostAddresses { mac, ip }),
                 IpAddr::V6(ip) => build::unsolicited_na(&mut frame, ndp::HostAddresses { mac, ip }),
             }
+            sender_mark::write(&mut frame, interface.mac);
             send(&frame);
         }
     }
+}
+
+/// Whether `frame` keeps a link working: ARP, Neighbor Discovery or PPPoE's control traffic.
+fn is_link_control(frame: &[u8]) -> bool {
+    sender_mark::applies_to(frame) || pppoe::is_pppoe(frame) && !pppoe::carries_ip(frame)
 }
 
 fn log_link_usage_change(interface: &Interface, usage: LinkUsage) {

@@ -8,7 +8,7 @@ use crate::io::backend::{Devices, accepted_macs};
 use crate::io::device::Device;
 use crate::io::port::{AfXdpPort, DiscardingPort, Fanout};
 use crate::model::error::StartError;
-use crate::model::plan::{Interface, InterfacePlan, PortKind};
+use crate::model::plan::{Interface, InterfacePlan, PortKind, Topology};
 use crate::state::shared::SharedState;
 use crate::worker::ports::{
     DevicePort, InterfacePort, PortChange, PortLayout, Ports, ReceiveFilter,
@@ -69,7 +69,11 @@ pub(crate) fn interfaces_by_device(live: &RunningDataPlaneConfig) -> Vec<DeviceI
 }
 
 /// Builds the interface ports of `links` in plan order, with fresh counters that no status query reads.
-fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<InterfacePort> {
+fn interface_ports(
+    topology: &Topology,
+    links: &[DeviceInterfaces<'_>],
+    fabric: &Arc<Fabric>,
+) -> Vec<InterfacePort> {
     let mut all = Vec::new();
     for (device_index, link) in links.iter().enumerate() {
         let interfaces = link.interfaces.iter();
@@ -83,7 +87,9 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
                 device_index,
                 vlan: plan.vlan,
                 pppoe: PppoeLine::of(interface),
-                tunnel_group: plan.is_tunnel.then_some(plan.group),
+                device_mac: interface.mac,
+                exclusive_group: (plan.is_tunnel || topology.forwards_from_one_mac(plan))
+                    .then_some(plan.group),
                 counters: Arc::default(),
                 peer_node_link_relay: plan
                     .shared
@@ -127,7 +133,7 @@ impl PortOpener<'_> {
                 },
             }
         });
-        let mut interfaces = interface_ports(&links, &self.shared.fabric);
+        let mut interfaces = interface_ports(&live.topology, &links, &self.shared.fabric);
         for (interface, counters) in interfaces.iter_mut().zip(&live.counters) {
             interface.counters = counters.get(self.worker_index).cloned().unwrap_or_default();
         }
@@ -154,12 +160,13 @@ impl PortOpener<'_> {
             port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
         let mut port = DevicePort::new(port);
+        port.control_port = self.devices.open_control_sender(device)?;
         port.extend_receive_filter(&link.receive_filter())?;
         Ok(port)
     }
 }
 
-/// Opens the neighbour task's ports, which only send.
+/// Opens the neighbour task's ports, which send only control frames.
 pub(crate) fn open_send_only_ports(
     devices: &dyn Devices,
     fabric: &Arc<Fabric>,
@@ -170,14 +177,16 @@ pub(crate) fn open_send_only_ports(
         let port = if link.device == Device::NONE {
             Box::new(DiscardingPort::default())
         } else {
-            let sender = devices.open_sender(link.first_interface, link.device);
+            let sender = devices.open_control_sender(link.device).transpose();
+            let sender =
+                sender.unwrap_or_else(|| devices.open_sender(link.first_interface, link.device));
             sender.map_err(|cause| link.port_error(cause))?
         };
         Ok(PortChange::Open(DevicePort::new(port)))
     });
     Ok(Ports::new(PortLayout {
         devices: opened.collect::<Result<_, StartError>>()?,
-        interfaces: interface_ports(&links, fabric),
+        interfaces: interface_ports(&live.topology, &links, fabric),
     }))
 }
 

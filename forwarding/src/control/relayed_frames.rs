@@ -1,9 +1,9 @@
-//! Sends the other node's frames for a PPPoE line or a tunnel, which only the active node may use.
+//! Sends the other node's frames for a tunnel, a PPPoE line or another uplink with one MAC address, which only the active node may use.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use types::{DropReason, Giid, Instant};
+use types::{DropReason, Giid, Instant, MacAddr};
 use wire::{pppoe, rewrite};
 
 use crate::control::context::DataPlaneContext;
@@ -21,7 +21,7 @@ const MAX_WAITING_FRAMES: usize = 1_024;
 pub(super) struct RelayedFrames(VecDeque<(Giid, Instant, Vec<u8>, Offload)>);
 
 impl RelayedFrames {
-    /// Queues `frame`. Returns `None` unless `interface` is a tunnel, or the frame is IP for its concentrator.
+    /// Queues `frame`. Returns `None` unless `interface` is a tunnel, or the frame is for its provider.
     pub(super) fn offer(
         &mut self,
         context: &DataPlaneContext,
@@ -31,7 +31,11 @@ impl RelayedFrames {
     ) -> Option<Result<(), DropReason>> {
         let live = context.running_plan.load();
         let egress = live.topology.by_giid(interface)?;
-        if !egress.plan.is_tunnel {
+        if egress.plan.has_one_mac {
+            // The frames that the other node has received for this one go to the virtual MAC address or to a group.
+            let dst = MacAddr(*frame.first_chunk()?);
+            (!dst.is_multicast_or_broadcast() && dst != egress.pppoe_mac()).then_some(())?;
+        } else if !egress.plan.is_tunnel {
             let session = egress.plan.encapsulation.pppoe_session()?;
             (pppoe::carries_ip(frame) && frame.starts_with(&session.concentrator.0))
                 .then_some(())?;
@@ -40,7 +44,7 @@ impl RelayedFrames {
             return Some(Err(DropReason::QueueFull));
         }
         let mut frame = frame.to_vec();
-        // Without a virtual MAC address, the other node has written that of its own device.
+        // The other node may have written that of its own device.
         rewrite::set_source_mac(&mut frame, egress.pppoe_mac());
         self.0.push_back((interface, now, frame, offload));
         Some(Ok(()))

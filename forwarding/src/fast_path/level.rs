@@ -6,6 +6,7 @@ use crate::io::device::{Driver, driver, has_vlans};
 use crate::model::plan::FastPathPreference as Preference;
 
 pub(super) const NO_XDP_REASON_HIDDEN_VLAN_TAGS: &str = "XDP cannot see VLAN tags on this device";
+const NO_XDP_REASON_NO_DRIVER_SUPPORT: &str = "the driver has no native XDP";
 const NO_XDP_REASON_KEEP_OFFLOADS: &str =
     "TC keeps the segmentation and checksum offloads of a virtual device";
 
@@ -45,19 +46,20 @@ impl DeviceProperties {
             (Preference::Auto | Preference::Xdp, _) if may_hide_tags => {
                 Some(NO_XDP_REASON_HIDDEN_VLAN_TAGS)
             }
+            // Preparing for XDP would turn VLAN tag stripping off and on again, and each change resets this card's port.
+            (Preference::Xdp, _) if name == "e1000e" => Some(NO_XDP_REASON_NO_DRIVER_SUPPORT),
             (Preference::Xdp | Preference::Untagged, _) => None,
             (Preference::Auto, None) => {
                 Some("Linux before 6.3 does not report which devices accept XDP redirects")
             }
             (Preference::Auto, Some(features)) => match name {
-                _ if !features.can_redirect => Some("the driver has no native XDP"),
+                _ if !features.can_redirect => Some(NO_XDP_REASON_NO_DRIVER_SUPPORT),
                 _ if self.has_vlan_devices => Some("the device has kernel VLAN devices"),
                 "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(NO_XDP_REASON_KEEP_OFFLOADS),
                 "veth" if !features.is_redirect_target => Some(NO_XDP_REASON_KEEP_OFFLOADS),
-                "igb" | "igc" => {
-                    Some("the driver resets the port whenever XDP is attached or detached")
-                }
-                _ => None,
+                // These only rebuild their rings. A reset would take the link down at each start and stop of the node.
+                "veth" | "ice" | "mlx5_core" | "bnxt_en" => None,
+                _ => Some("the driver may reset the port whenever XDP is attached or detached"),
             },
         }
     }
@@ -85,8 +87,14 @@ mod tests {
                 pci,
                 features(false, false),
                 false,
-                [false, true, true],
+                [false, true, false],
             ),
+            ("mlx5_core", pci, full, false, [true, true, true]),
+            ("igb", pci, unprepared, false, [false, true, true]),
+            ("igc", pci, unprepared, false, [false, true, true]),
+            ("ixgbe", pci, unprepared, false, [false, true, true]),
+            ("i40e", pci, unprepared, false, [false, true, true]),
+            ("unknown", pci, full, false, [false, true, true]),
             ("virtio_net", pci, full, false, [false, true, true]),
             ("veth", "", full, false, [true, true, true]),
             ("veth", "", unprepared, false, [false, true, true]),

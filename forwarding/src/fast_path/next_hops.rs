@@ -163,7 +163,8 @@ impl NextHopSlots {
             is_to_svr_peer: waypoint.is_some(),
             dst_mac,
             src_mac: interface.source_mac_for_forwarding(neighbor.ip),
-            device_mac: interface.mac,
+            device_mac: (!self.topology.forwards_from_one_mac(&interface.plan))
+                .then_some(interface.mac),
             mtu: interface.plan.mtu,
         })
     }
@@ -171,7 +172,12 @@ impl NextHopSlots {
 
 fn are_offloaded_flows_still_valid(old: &Interface, new: &Interface) -> bool {
     let facts = |Interface { plan, mac, .. }: &Interface| {
-        let macs = (*mac, plan.virtual_mac_v4, plan.virtual_mac_v6);
+        let macs = (
+            *mac,
+            plan.virtual_mac_v4,
+            plan.virtual_mac_v6,
+            plan.has_one_mac,
+        );
         let role = (plan.shared, plan.group, plan.is_source_nat_enabled);
         let link = (plan.vlan, plan.encapsulation, plan.mtu);
         (link, macs, role, plan.tenant.clone())

@@ -51,6 +51,12 @@ pub trait Devices: Send + Sync {
     /// Opens a transmit-only port.
     fn open_sender(&self, plan: &InterfacePlan, device: Device) -> io::Result<Box<dyn Port>>;
 
+    /// Opens a transmit-only port for the router's own protocols. It has a priority in the qdisc, and a send buffer that
+    /// forwarded traffic cannot fill. `None` if the device has no queues.
+    fn open_control_sender(&self, _device: Device) -> io::Result<Option<Box<dyn Port>>> {
+        Ok(None)
+    }
+
     /// The device's current administrative and operational state.
     fn link_state(&self, plan: &InterfacePlan) -> LinkState;
 }
@@ -101,6 +107,11 @@ impl Devices for HostDevices {
 
     fn open_sender(&self, _plan: &InterfacePlan, device: Device) -> io::Result<Box<dyn Port>> {
         Ok(Box::new(RawSocket::open_send_only(device.ifindex)?))
+    }
+
+    fn open_control_sender(&self, device: Device) -> io::Result<Option<Box<dyn Port>>> {
+        let port = RawSocket::open_for_control_frames(device.ifindex)?;
+        Ok(Some(Box::new(port)))
     }
 
     fn link_state(&self, plan: &InterfacePlan) -> LinkState {

@@ -142,6 +142,8 @@ pub struct InterfacePlan {
     pub virtual_mac_v4: Option<MacAddr>,
     /// The virtual MAC address for IPv6; `None` uses the device's own.
     pub virtual_mac_v6: Option<MacAddr>,
+    /// Whether the interface is an Ethernet uplink whose provider must see no source address but `virtual_mac_v4`.
+    pub has_one_mac: bool,
     /// The interface's addresses and prefix lengths.
     pub addresses: Vec<InterfaceAddress>,
     /// Pairs of a gateway and the interface address for which it is configured. Only gateways that are link-local or
@@ -185,6 +187,7 @@ impl Default for InterfacePlan {
             vrrp_accept_mode: true,
             virtual_mac_v4: None,
             virtual_mac_v6: None,
+            has_one_mac: false,
             addresses: Vec::new(),
             gateway_sources: Vec::new(),
             mtu: 1500,
@@ -286,6 +289,7 @@ pub struct Topology {
     /// Whether any uplink is shaped, or any firewall rule sets a priority or DSCP.
     pub(crate) has_shaping_or_marking: bool,
     pub(crate) has_tunnels: bool,
+    has_several_groups: bool,
     /// Whether any interface but a tunnel has source NAT, is an IPv6 client or is one of several uplinks.
     pub(crate) has_uplink: bool,
 }
@@ -332,6 +336,7 @@ impl Topology {
             outer_links: outer_links.map(|it| it.port).collect(),
             has_shaping_or_marking: has_shaping || plan.policy.firewall().has_markings(),
             has_tunnels: plan.interfaces.iter().any(|it| it.is_tunnel),
+            has_several_groups: plan.interfaces.iter().any(|it| it.group != GroupId::First),
             plan,
             interfaces,
             by_giid,
@@ -349,6 +354,12 @@ impl Topology {
             *requested = requested.map(|it| it.min(available));
         }
         self
+    }
+
+    /// Whether a node that is not active on `plan` must leave its frames to the other node. With several redundancy groups it
+    /// sends them itself, because all uploads would otherwise cross the HA links.
+    pub(crate) fn forwards_from_one_mac(&self, plan: &InterfacePlan) -> bool {
+        plan.has_one_mac && !self.has_several_groups
     }
 
     /// The interfaces that have ARP, Neighbor Discovery and multicast reports.

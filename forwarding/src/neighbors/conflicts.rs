@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ahash::HashMap;
 use runtime::watch;
 use types::{Giid, Instant, MacAddr};
 
@@ -12,8 +11,6 @@ const MAX_CONFLICTS: usize = 16;
 /// The minimum pause since the last conflicting packet for a new one to notify subscribers, so that a flood does not
 /// keep waking them.
 const CONFLICT_NOTIFICATION_DEBOUNCE: Duration = Duration::from_secs(1);
-/// How long this node's own frames may still arrive after an interface last used the peer's link.
-const OWN_FRAMES_IN_FLIGHT: Duration = Duration::from_secs(1);
 
 /// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,8 +32,6 @@ pub struct AddressConflict {
 pub(crate) struct AddressConflicts {
     recent: Vec<AddressConflict>,
     changes: watch::Sender<()>,
-    /// When each interface last used the peer's link.
-    used_peer_link_at: HashMap<Giid, Instant>,
 }
 
 impl AddressConflicts {
@@ -44,20 +39,7 @@ impl AddressConflicts {
         self.changes.subscribe()
     }
 
-    /// Notes that `interface` uses the peer's link. Both nodes' ports then carry frames with the virtual MAC address,
-    /// so a repaired port receives this node's own announcements.
-    pub(crate) fn note_peer_link_use(&mut self, interface: Giid, now: Instant) {
-        self.used_peer_link_at.insert(interface, now);
-    }
-
-    /// Records `conflict`, unless the frame may be this node's own.
     pub(crate) fn record(&mut self, conflict: AddressConflict) {
-        let used_at = self.used_peer_link_at.get(&conflict.interface);
-        if conflict.is_our_mac
-            && used_at.is_some_and(|at| conflict.last_seen_at < *at + OWN_FRAMES_IN_FLIGHT)
-        {
-            return;
-        }
         let last_at = self.recent.last().map(|last| last.last_seen_at);
         if last_at.is_none_or(|at| conflict.last_seen_at >= at + CONFLICT_NOTIFICATION_DEBOUNCE) {
             self.changes.send(());
@@ -78,26 +60,6 @@ impl AddressConflicts {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn own_mac_is_no_conflict_until_a_second_after_the_use_of_the_peers_link() {
-        let is_recorded = |interface, is_our_mac, millis| {
-            let mut claims = AddressConflicts::default();
-            claims.note_peer_link_use(Giid(1), Instant::START);
-            claims.record(AddressConflict {
-                interface: Giid(interface),
-                ip: IpAddr::from([192, 0, 2, 1]),
-                mac: MacAddr([0, 0, 0x5e, 0, 1, 10]),
-                is_our_mac,
-                last_seen_at: Instant::START + Duration::from_millis(millis),
-            });
-            !claims.all().is_empty()
-        };
-        assert!(!is_recorded(1, true, 999));
-        assert!(is_recorded(1, true, 1_000));
-        assert!(is_recorded(1, false, 0), "another host's MAC address");
-        assert!(is_recorded(2, true, 0), "another interface");
-    }
 
     #[test]
     fn conflicts_are_deduplicated_and_the_least_recently_seen_is_evicted() {

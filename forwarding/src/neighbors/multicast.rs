@@ -1,6 +1,7 @@
 //! Sends IGMP and MLD reports, so that snooping switches deliver neighbour and router solicitations, VRRP, OSPF and mDNS.
 //!
-//! Both nodes report, from the device's own MAC address: the standby needs the groups at the moment of a takeover.
+//! Both nodes report, from the device's own MAC address: the standby needs the groups at the moment of a takeover. On an
+//! uplink with one MAC address, only the active node reports, from that address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -39,9 +40,17 @@ impl ReportSchedule {
     pub(crate) fn send_due(
         &mut self,
         interface: &Interface,
+        is_active: bool,
         mut transmit: impl FnMut(&[u8]),
         now: Instant,
     ) {
+        let only_mac = interface.plan.virtual_mac_v4;
+        let only_mac = only_mac.filter(|_| interface.plan.has_one_mac);
+        if only_mac.is_some() && !is_active {
+            self.0.remove(&interface.plan.giid);
+            return;
+        }
+        let mac = only_mac.unwrap_or(interface.mac);
         let wait = match self.0.get(&interface.plan.giid) {
             Some((sent, wait)) if now < *sent + *wait => return,
             Some(_) => REPORT_INTERVAL,
@@ -58,8 +67,8 @@ impl ReportSchedule {
         let mut frame = Vec::new();
         for group in groups_to_report(interface) {
             match group {
-                IpAddr::V4(group) => igmp_report(&mut frame, interface.mac, source, group),
-                IpAddr::V6(group) => mld_report(&mut frame, interface.mac, group),
+                IpAddr::V4(group) => igmp_report(&mut frame, mac, source, group),
+                IpAddr::V6(group) => mld_report(&mut frame, mac, group),
             }
             transmit(&frame);
         }

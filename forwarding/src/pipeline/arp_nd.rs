@@ -50,7 +50,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let ours = arp::HostAddresses { mac, ip };
                 if is_unicast_mac(sender.mac) && !self.env.topology.is_router_address(sender_ip) {
                     build::arp_reply(&mut self.state.frame_buffer, ours, sender);
-                    self.send_generated_frame(interface);
+                    self.send_generated_control_frame(interface);
                     return Outcome::Sent;
                 }
             }
@@ -109,7 +109,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if requester.is_unspecified() {
             // Duplicate address detection for a router address: defend it with an advertisement to all nodes.
             build::unsolicited_na(&mut self.state.frame_buffer, ours);
-            self.send_generated_frame(interface);
+            self.send_generated_control_frame(interface);
             return Outcome::Sent;
         }
         if !is_unicast_mac(requester_mac) || self.env.topology.is_own_on(interface, ip.src) {
@@ -121,7 +121,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: requester,
         };
         build::neighbor_advertisement(&mut self.state.frame_buffer, ours, requester);
-        self.send_generated_frame(interface);
+        self.send_generated_control_frame(interface);
         Outcome::Sent
     }
 

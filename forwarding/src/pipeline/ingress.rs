@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use types::DropReason;
-use wire::{IpPacket, Payload};
+use wire::{IpPacket, Payload, ethernet, sender_mark};
 
 use super::Pipeline;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
@@ -37,6 +37,24 @@ impl<O: Outbox> Pipeline<'_, O> {
             Ok(())
         } else {
             Err(DropReason::Standby)
+        }
+    }
+
+    /// Whether `frame` is this node's own, which a switch has returned.
+    ///
+    /// Another router may use the virtual MAC address too. Only its claims of an address matter, and those lack this node's mark.
+    pub(super) fn is_returned_frame(&self, interface: &Interface, frame: &[u8]) -> bool {
+        let plan = &interface.plan;
+        let header = ethernet::Header::parse(frame).filter(|_| plan.encapsulation.is_ethernet());
+        let Some((ethernet::Header { src, .. }, _)) = header else {
+            return false;
+        };
+        if ![plan.virtual_mac_v4, plan.virtual_mac_v6].contains(&Some(src)) {
+            src == interface.mac
+        } else if sender_mark::applies_to(frame) {
+            sender_mark::is_from(frame, interface.mac)
+        } else {
+            self.env.role_on(interface).is_active()
         }
     }
 

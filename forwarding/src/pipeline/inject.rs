@@ -24,23 +24,24 @@ use crate::state::outbox::Outbox;
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends a local service's `frame` unmodified on `interface`, for [`crate::PuntHandle::send_frame`].
     pub(super) fn send_verbatim(&mut self, interface: &Interface, frame: &[u8]) -> Outcome {
-        let topology = &self.env.topology;
-        self.shaping
-            .transmit(topology, self.out, interface.port, frame, Offload::None);
+        self.out
+            .transmit_control(interface.port, frame, Offload::None);
         Outcome::Sent
     }
 
-    /// Sends `packet` unmodified. One for a tunnel may come from the other node, so it must not be relayed back.
+    /// Sends `packet` unmodified. One for a tunnel or for an uplink with one MAC address may come from the other node, so it
+    /// must not be relayed back.
     pub(super) fn send_finished_packet(
         &mut self,
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if !interface.plan.is_tunnel {
-            return Ok(self.send_verbatim(interface, packet.frame));
-        }
-        if !self.env.role_on(interface).is_active() {
+        let plan = &interface.plan;
+        if (plan.is_tunnel || plan.has_one_mac) && !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
+        }
+        if !plan.is_tunnel && packet.offload == Offload::None {
+            return Ok(self.send_verbatim(interface, packet.frame));
         }
         self.out
             .transmit(interface.port, packet.frame, packet.offload);
@@ -225,7 +226,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         rewrite::set_macs(packet.frame, dst, interface.mac_for(kind, packet.ip.dst));
         let (frame, offload) = complete_checksum_and_unpad(packet)?;
-        self.out.transmit(interface.port, frame, offload);
+        self.out.transmit_control(interface.port, frame, offload);
         Ok(Outcome::Sent)
     }
 

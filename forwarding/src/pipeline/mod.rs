@@ -159,6 +159,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 payload: Payload::Ndp(_),
                 ..
             }) if wire::probe::parse(frame).is_some() => return Ok(Outcome::Consumed),
+            Frame::Arp(_) if self.is_returned_frame(interface, frame) => {
+                return Ok(Outcome::Consumed);
+            }
             Frame::Arp(packet) => return Ok(self.handle_arp(interface, packet)),
             Frame::Ip(ip) => ip,
         };
@@ -232,10 +235,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.punt_before_session_lookup(interface, packet)? {
+        let is_group = packet.ip.dst_mac.is_multicast_or_broadcast();
+        if is_group && self.is_returned_frame(interface, packet.frame)
+            || self.punt_before_session_lookup(interface, packet)?
+        {
             return Ok(Outcome::Consumed);
         }
-        let is_group = packet.ip.dst_mac.is_multicast_or_broadcast();
         if is_group && let Some(outcome) = self.handle_multicast(interface, packet)? {
             return Ok(outcome);
         }
@@ -282,11 +287,23 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Sends the locally generated frame in the scratch buffer.
     fn send_generated_frame(&mut self, interface: &Interface) {
-        let frame = &mut self.state.frame_buffer;
-        if !self.env.role_on(interface).is_active() {
-            rewrite::set_source_mac(frame, interface.mac);
-        }
+        self.set_source_of_generated_frame(interface);
+        let frame = &self.state.frame_buffer;
         self.out.transmit(interface.port, frame, Offload::None);
+    }
+
+    /// Like [`Self::send_generated_frame`], for ARP and Neighbor Discovery.
+    fn send_generated_control_frame(&mut self, interface: &Interface) {
+        self.set_source_of_generated_frame(interface);
+        let frame = &self.state.frame_buffer;
+        self.out
+            .transmit_control(interface.port, frame, Offload::None);
+    }
+
+    fn set_source_of_generated_frame(&mut self, interface: &Interface) {
+        if !self.env.role_on(interface).is_active() {
+            rewrite::set_source_mac(&mut self.state.frame_buffer, interface.mac);
+        }
     }
 
     /// Handles a packet on the standby, which forwards nothing but still serves the node's own addresses.

@@ -21,11 +21,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         // The client ends its session after a commit has removed PPPoE from the interface.
         if stage == PipelineStage::LocalFrame {
-            // The other node has relayed such a frame. All its hosts count as one.
-            if wire::pppoe::carries_ip(frame) {
-                self.shape_as_upload(Ipv4Addr::UNSPECIFIED.into());
+            if !wire::pppoe::carries_ip(frame) {
+                return Ok(self.send_verbatim(interface, frame));
             }
-            return Ok(self.send_verbatim(interface, frame));
+            // The other node has relayed such a frame. All its hosts count as one.
+            self.shape_as_upload(Ipv4Addr::UNSPECIFIED.into());
+            let topology = &self.env.topology;
+            self.shaping
+                .transmit(topology, self.out, interface.port, frame, Offload::None);
+            return Ok(Outcome::Sent);
         }
         if !interface.plan.encapsulation.is_pppoe() {
             return Err(DropReason::UnknownEtherType);

@@ -22,6 +22,8 @@ pub(crate) struct ShapingClass {
     upload: Option<(IpAddr, Priority)>,
     /// The mark for the download queue of the packet's ingress.
     download: Option<QueueMark>,
+    /// Whether the packet belongs to one of the router's own protocols.
+    is_control: bool,
 }
 
 impl ShapingClass {
@@ -58,6 +60,7 @@ impl ShapingClass {
     ) {
         match self.mark(topology, egress, frame) {
             Some(mark) => out.transmit_shaped(egress, frame, offload, mark),
+            None if self.is_control => out.transmit_control(egress, frame, offload),
             None => out.transmit(egress, frame, offload),
         }
     }
@@ -88,6 +91,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.shaping = ShapingClass {
             upload: Some((sender, marking.priority())),
             download: download.map(|it| it.with_host(receiver).with_priority(marking.priority())),
+            is_control: false,
         };
         if let Some(dscp) = marking.dscp() {
             rewrite::set_dscp(packet.frame, &mut packet.ip, dscp)?;
@@ -102,7 +106,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Classifies a local service's packet for shaping, unless it is BFD or DHCP.
+    /// Classifies a local service's packet for shaping, or as control traffic if it is BFD or DHCP.
     pub(super) fn shape_local_packet(&mut self, packet: &Packet<'_>) {
         let is_dhcp = matches!(
             packet.ip.payload,
@@ -111,7 +115,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 ..
             }
         );
-        if packet.stage != PipelineStage::Bfd && !is_dhcp {
+        self.shaping.is_control = packet.stage == PipelineStage::Bfd || is_dhcp;
+        if !self.shaping.is_control {
             self.shape_as_upload(packet.ip.src);
         }
     }

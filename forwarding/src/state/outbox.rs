@@ -122,6 +122,11 @@ pub trait Outbox {
         self.transmit(egress, frame, Offload::None);
     }
 
+    /// Like [`Outbox::transmit`], for a frame of the router's own protocols, which must get through a saturated link.
+    fn transmit_control(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        self.transmit(egress, frame, offload);
+    }
+
     /// Like [`Outbox::transmit`], for a frame that must pass the shaping queue of `mark`.
     fn transmit_shaped(
         &mut self,

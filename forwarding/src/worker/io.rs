@@ -148,6 +148,10 @@ impl Outbox for WorkerIo {
         self.ports.queue_frame(egress, frame, offload);
     }
 
+    fn transmit_control(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        self.ports.queue_control_frame(egress, frame, offload);
+    }
+
     fn transmit_shaped(
         &mut self,
         egress: PortIndex,

@@ -107,6 +107,8 @@ impl NeighborActor {
     pub(crate) fn run_iteration(&mut self, first: Option<NeighborMessage>) {
         let now = self.clock.now();
         self.tx_ports.capture_tap = self.shared.capture_tap.load_full();
+        let roles = self.epoch_fences.forwarding_states();
+        self.tx_ports.roles = roles;
         let mut next = first;
         for _ in 0..MESSAGES_PER_ITERATION {
             let Some(message) = next.or_else(|| self.messages.try_next()) else {
@@ -115,16 +117,17 @@ impl NeighborActor {
             self.handle_message(message, now);
             next = None;
         }
-        self.tx_ports.roles = self.epoch_fences.forwarding_states();
         self.run_periodic_scan(now);
         self.handle_neighbor_event(neighbor::Event::Tick, EventOrigin::Local, now);
         self.publish_table();
         for interface in self.topology.ethernet_interfaces() {
             let send = |frame: &[u8]| {
                 self.tx_ports
-                    .queue_frame(interface.port, frame, Offload::None);
+                    .queue_control_frame(interface.port, frame, Offload::None);
             };
-            self.state.membership_reports.send_due(interface, send, now);
+            let is_active = roles[interface.plan.group].is_active();
+            let reports = &mut self.state.membership_reports;
+            reports.send_due(interface, is_active, send, now);
         }
         // Timers repeat any message that a device refuses.
         let _dropped = self.tx_ports.flush();
@@ -180,7 +183,9 @@ impl NeighborActor {
             NeighborMessage::Reconfigure { topology, senders } => {
                 self.topology = topology;
                 if let Some(senders) = senders {
+                    let roles = self.tx_ports.roles;
                     self.tx_ports = *senders;
+                    self.tx_ports.roles = roles;
                     self.state.membership_reports = ReportSchedule::default();
                 }
                 self.update_subnets();
@@ -367,7 +372,7 @@ impl NeighborActor {
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return,
         }
         self.tx_ports
-            .queue_frame(interface.port, scratch, Offload::None);
+            .queue_control_frame(interface.port, scratch, Offload::None);
     }
 
     fn solicitation_source(

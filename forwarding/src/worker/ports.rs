@@ -27,6 +27,8 @@ pub(crate) struct ReceiveFilter {
 
 pub(crate) struct DevicePort {
     pub(crate) port: Box<dyn Port>,
+    /// See [`Devices::open_control_sender`](crate::io::backend::Devices::open_control_sender).
+    pub(crate) control_port: Option<Box<dyn Port>>,
     accepted_macs: HashSet<MacAddr>,
     /// The device's VLANs with their interface indexes, sorted by VLAN ID.
     interfaces: Vec<(VlanId, PortIndex)>,
@@ -38,6 +40,7 @@ impl DevicePort {
     pub(crate) fn new(port: Box<dyn Port>) -> Self {
         Self {
             port,
+            control_port: None,
             accepted_macs: HashSet::default(),
             interfaces: Vec::new(),
             queued: Vec::new(),
@@ -73,8 +76,10 @@ pub(crate) struct InterfacePort {
     pub(crate) device_index: usize,
     pub(crate) vlan: VlanId,
     pub(crate) pppoe: Option<PppoeLine>,
-    /// For a tunnel: the redundancy group whose active node has its traffic keys.
-    pub(crate) tunnel_group: Option<types::GroupId>,
+    pub(crate) device_mac: MacAddr,
+    /// The redundancy group whose active node alone may send here. In a tunnel only that node has the traffic keys, and on an
+    /// uplink with one MAC address only that node may use it.
+    pub(crate) exclusive_group: Option<types::GroupId>,
     pub(crate) counters: Arc<InterfaceCounters>,
     /// Relays frames over the fabric when one node uses the other's link. Present only on an interface that both nodes
     /// share.
@@ -105,6 +110,9 @@ pub(crate) struct Ports {
     /// This node's roles, as loaded at the start of the batch.
     pub(crate) roles: PerGroup<ForwardingState>,
     pppoe_buffers: PppoeBuffers,
+    /// Whether the frame that is being queued belongs to one of the router's own protocols.
+    is_control_frame: bool,
+    control_frame_buffer: Vec<u8>,
     /// The packets since the last flush that could not be sent on a PPPoE line or into a tunnel.
     pppoe_drops: Vec<(DropReason, u64)>,
 }
@@ -142,7 +150,10 @@ impl Ports {
         for device in &mut self.devices {
             device.interfaces.sort_unstable();
         }
-        old.into_iter().flatten().map(|it| it.port).collect()
+        let unused = old.into_iter().flatten();
+        unused
+            .flat_map(|it| it.control_port.into_iter().chain([it.port]))
+            .collect()
     }
 
     pub(crate) fn interface(&self, index: PortIndex) -> Option<&InterfacePort> {
@@ -241,7 +252,7 @@ impl Ports {
             tap.record_sent(interface.giid, frame);
         }
         if interface
-            .and_then(|it| it.tunnel_group)
+            .and_then(|it| it.exclusive_group)
             .is_some_and(|it| !self.roles[it].is_active())
         {
             return self.relay_to_active_node(egress, frame, offload);
@@ -252,6 +263,26 @@ impl Ports {
         if let Err(reason) = self.queue_on_pppoe_line(egress, line, frame, offload) {
             self.count_egress_drop(egress, reason, offload.wire_counts(frame));
         }
+    }
+
+    /// Like [`Self::queue_frame`], for a frame of the router's own protocols. It overtakes forwarded traffic, and gets a
+    /// [mark](wire::sender_mark) if it claims an address.
+    pub(crate) fn queue_control_frame(
+        &mut self,
+        egress: PortIndex,
+        frame: &[u8],
+        offload: Offload,
+    ) {
+        self.queue_merged_frame();
+        let mut marked = std::mem::take(&mut self.control_frame_buffer);
+        frame.clone_into(&mut marked);
+        if let Some(interface) = self.interface(egress) {
+            wire::sender_mark::write(&mut marked, interface.device_mac);
+        }
+        self.is_control_frame = true;
+        self.queue_frame(egress, &marked, offload);
+        self.is_control_frame = false;
+        self.control_frame_buffer = marked;
     }
 
     /// Queues a PPPoE frame unchanged, and an IP frame in the session.
@@ -279,7 +310,7 @@ impl Ports {
         result
     }
 
-    /// Lets the other node send a frame on a PPPoE line or into a tunnel, because this one is draining or is active only
+    /// Lets the other node send a frame to a provider or into a tunnel, because this one is draining or is active only
     /// for another group.
     fn relay_to_active_node(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         let interface = self.interfaces.get_mut(egress.0);
@@ -318,8 +349,12 @@ impl Ports {
         if device.interfaces.len() > 1 {
             device.queued.push((egress, counts));
         }
+        let port = match &mut device.control_port {
+            Some(port) if self.is_control_frame => port,
+            Some(_) | None => &mut device.port,
+        };
         self.tagger
-            .queue(device.port.as_mut(), interface.vlan, frame, offload);
+            .queue(port.as_mut(), interface.vlan, frame, offload);
     }
 
     /// Like [`Self::queue_frame`], for a frame that must pass the shaping queue of `mark`.
@@ -354,7 +389,9 @@ impl Ports {
         let mut lost = std::mem::take(&mut self.unsent_counts);
         let counters = |index: PortIndex| self.interfaces.get(index.0).map(|it| &it.counters);
         for device in &mut self.devices {
-            let flushed = device.port.flush();
+            let control = device.control_port.as_mut().map(|it| it.flush());
+            let mut flushed = device.port.flush();
+            flushed.add(control.unwrap_or_default());
             lost.tx_queue_drops += flushed.tx_queue_drops;
             lost.device_down_drops += flushed.device_down_drops;
             if let [(_, only)] = *device.interfaces

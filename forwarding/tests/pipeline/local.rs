@@ -169,6 +169,39 @@ fn conflict_on_a_virtual_address_is_reported() {
     assert_eq!(claims, contested);
 }
 
+#[test]
+fn returned_announcements_are_no_conflict_but_those_of_a_router_with_the_same_mac_are() {
+    let (mut for_ipv4, mut for_ipv6) = (Vec::new(), Vec::new());
+    let (mac, ip) = (LAN_VIRTUAL_MAC, LAN_GATEWAY_IP.parse().unwrap());
+    wire::build::gratuitous_arp(&mut for_ipv4, wire::arp::HostAddresses { mac, ip });
+    let (mac, ip) = (LAN_VIRTUAL_MAC_V6, LAN_GATEWAY_IPV6.parse().unwrap());
+    wire::build::unsolicited_na(&mut for_ipv6, wire::ndp::HostAddresses { mac, ip });
+    for frame in [for_ipv4, for_ipv6] {
+        for (sender, conflicts) in [(Some(LAN_DEVICE_MAC), 0), (Some(CLIENT_MAC), 1), (None, 1)] {
+            let (mut bench, mut frame) = (TestBench::active(), frame.clone());
+            if let Some(device) = sender {
+                wire::sender_mark::write(&mut frame, device);
+            }
+            assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
+            assert_eq!(bench.outbox.address_conflicts.len(), conflicts);
+        }
+    }
+}
+
+#[test]
+fn returned_multicast_is_consumed_before_any_service_sees_it() {
+    let mut bench = TestBench::active();
+    for (source, expected) in [
+        (LAN_VIRTUAL_MAC, Ok(Outcome::Consumed)),
+        (LAN_DEVICE_MAC, Ok(Outcome::Consumed)),
+        (CLIENT_MAC, Err(DropReason::Multicast)),
+    ] {
+        let mut frame = frame_from_client("224.0.0.251").udp(5353, 5353, &[0; 12]);
+        wire::rewrite::set_macs(&mut frame, MacAddr([1, 0, 0x5e, 0, 0, 251]), source);
+        assert_eq!(bench.receive(LAN, frame), expected);
+    }
+}
+
 /// Checks the neighbour advertisement: the router, solicited and override flags (RFC 4861 §7.2.4), and the virtual MAC
 /// address (RFC 9568 §8.2.2).
 #[test]

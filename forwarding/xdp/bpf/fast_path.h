@@ -86,7 +86,7 @@ struct next_hop {
 	__u32 ifindex;
 	__u8 dst[6];
 	__u8 src[6]; /* the virtual MAC address, if there is one */
-	__u8 own[6]; /* the device's MAC address */
+	__u8 own[6]; /* the device's MAC address; the broadcast address if it must not be used */
 	__u16 mtu; /* 0: unresolved */
 	__u16 interface;
 	__u16 vlan;

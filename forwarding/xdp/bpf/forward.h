@@ -94,8 +94,8 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 		return NULL;
 	egress = &now->gates[EGRESS_GROUP(decision->groups)];
 	if (egress->lingers || !is_open(egress, time)) {
-		/* A PPPoE session has only one MAC address, so user space relays the frame to the active node. */
-		if (out->to.is_pppoe)
+		/* Where a provider must see only one MAC address, user space relays the frame to the active node. */
+		if (out->to.is_pppoe || out->to.own[0] & 1)
 			return NULL;
 		__builtin_memcpy(out->to.src, out->to.own, ETH_ALEN);
 	}

@@ -36,8 +36,9 @@ pub struct NextHop {
     pub dst_mac: MacAddr,
     /// The source MAC address: the virtual one, if the interface has one.
     pub src_mac: MacAddr,
-    /// The device's MAC address, which is the source while this node is not active for the interface.
-    pub device_mac: MacAddr,
+    /// The device's MAC address, which is the source while this node is not active for the interface. With `None`, the session
+    /// processors get the frames then.
+    pub device_mac: Option<MacAddr>,
     /// The egress MTU.
     pub mtu: u16,
     /// Whether the next hop leads to an SVR waypoint, in which case no segment of a GSO frame may resemble metadata.
@@ -86,7 +87,7 @@ fn encode_next_hop(next_hop: NextHop) -> RawNextHop {
         macs: [
             next_hop.dst_mac.0,
             next_hop.src_mac.0,
-            next_hop.device_mac.0,
+            next_hop.device_mac.unwrap_or(MacAddr::BROADCAST).0,
         ],
         egress_slot: next_hop.egress.slot,
         vlan: next_hop.egress.vlan.0,

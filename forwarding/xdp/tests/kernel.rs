@@ -236,6 +236,14 @@ fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut benc
         source(bench.forward_frame(&frame)),
         Some(DEVICE_MAC.0.to_vec())
     );
+    let usual = next_hop_via(bench.device, 1_500);
+    let with_one_mac = xdp::NextHop {
+        device_mac: None,
+        ..usual
+    };
+    bench.next_hops.set(bench.next_hop_slot, Some(with_one_mac));
+    assert_eq!(bench.forward_frame(&frame), None, "left to the active node");
+    bench.next_hops.set(bench.next_hop_slot, Some(usual));
 
     bench.epoch_fence.close();
     assert_eq!(bench.forward_frame(&frame), None, "on standby");

@@ -20,7 +20,7 @@ pub fn ip_disabling_sysctls(device: &str) -> Vec<(String, &'static str)> {
         Setting::Sysctl(family, name, value) => {
             Some((format!("net/{family}/conf/{device}/{name}"), value))
         }
-        Setting::Feature(_) | Setting::PrivateFlag(_) | Setting::MinimumMtu(_) => None,
+        Setting::Feature(_) | Setting::MinimumMtu(_) => None,
     };
     ip_stack_disabling_settings()
         .into_iter()

@@ -14,15 +14,6 @@ const ETHTOOL_GCHANNELS: u32 = 0x3c;
 /// The argument structure of an ethtool command: the command number, followed by 32-bit words.
 pub(super) trait EthtoolArgument {}
 
-/// The kernel's `struct ethtool_value`: a command with one 32-bit value.
-#[repr(C)]
-struct EthtoolValue {
-    command: u32,
-    data: u32,
-}
-
-impl EthtoolArgument for EthtoolValue {}
-
 /// The kernel's `struct ethtool_channels`: a device's maximum and current queue counts.
 #[repr(C)]
 #[derive(Default)]
@@ -57,9 +48,7 @@ struct DriverInfo {
     /// Versions of driver and firmware.
     versions: [u8; 64],
     bus: [u8; 32],
-    reserved: [u32; 11],
-    private_flags: u32,
-    rest: [u32; 4],
+    rest: [u32; 16],
 }
 
 impl EthtoolArgument for DriverInfo {}
@@ -84,19 +73,13 @@ pub fn driver(device: &str) -> Driver {
     })
 }
 
-pub(super) fn private_flag_count(device: &str) -> u32 {
-    driver_info(device).map_or(0, |info| info.private_flags)
-}
-
 fn driver_info(device: &str) -> Option<DriverInfo> {
     let mut info = DriverInfo {
         command: ETHTOOL_GDRVINFO,
         driver: [0; 32],
         versions: [0; 64],
         bus: [0; 32],
-        reserved: [0; 11],
-        private_flags: 0,
-        rest: [0; 4],
+        rest: [0; 16],
     };
     ethtool_ioctl(device, &mut info).ok().map(|()| info)
 }
@@ -117,11 +100,6 @@ pub(super) fn c_string(field: &[u8]) -> String {
     let end = field.iter().position(|byte| *byte == 0);
     let written = end.and_then(|end| field.get(..end)).unwrap_or(field);
     String::from_utf8_lossy(written).into_owned()
-}
-
-pub(super) fn ethtool_value_ioctl(device: &str, command: u32, data: u32) -> io::Result<u32> {
-    let mut value = EthtoolValue { command, data };
-    ethtool_ioctl(device, &mut value).map(|()| value.data)
 }
 
 /// The number of receive queues of a device; 1 if the driver does not report it.

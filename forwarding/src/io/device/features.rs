@@ -1,19 +1,14 @@
-//! Reads and sets device features and private flags by their kernel names.
+//! Reads and sets device features by their kernel names.
 //!
 //! Bit positions depend on the kernel, so they are looked up in its list of feature names.
 
 use std::io;
 
-use super::ethtool::{
-    EthtoolArgument, c_string, ethtool_ioctl, ethtool_value_ioctl, private_flag_count,
-};
+use super::ethtool::{EthtoolArgument, c_string, ethtool_ioctl};
 
 const ETHTOOL_GSTRINGS: u32 = 0x1b;
 const ETHTOOL_GFEATURES: u32 = 0x3a;
 const ETHTOOL_SFEATURES: u32 = 0x3b;
-const ETHTOOL_GPFLAGS: u32 = 0x27;
-const ETHTOOL_SPFLAGS: u32 = 0x28;
-const ETH_SS_PRIV_FLAGS: u32 = 2;
 const ETH_SS_FEATURES: u32 = 4;
 /// The capacity of the feature buffers, in 32-bit words. Linux uses two.
 const MAX_FEATURE_WORDS: usize = 8;
@@ -22,15 +17,14 @@ const MAX_FEATURE_WORDS: usize = 8;
 pub(super) fn is_feature_on(device: &str, name: &str) -> io::Result<bool> {
     let states = GetFeatures::query(device)?;
     let active = |bit: usize| states.words.get(bit / 32).map_or(0, |word| word.active);
-    Ok(string_set_index(device, ETH_SS_FEATURES, name)?
-        .is_some_and(|bit| active(bit) >> (bit % 32) & 1 != 0))
+    Ok(feature_bit(device, name)?.is_some_and(|bit| active(bit) >> (bit % 32) & 1 != 0))
 }
 
 /// Requests that the feature `name` of `device` be switched on or off. A fixed feature keeps its state without an
 /// error.
 pub(super) fn set_feature(device: &str, name: &str, on: bool) -> io::Result<()> {
     let states = GetFeatures::query(device)?;
-    let bit = string_set_index(device, ETH_SS_FEATURES, name)?.ok_or(io::ErrorKind::NotFound)?;
+    let bit = feature_bit(device, name)?.ok_or(io::ErrorKind::NotFound)?;
     let mut request = SetFeatures {
         command: ETHTOOL_SFEATURES,
         size: states.size,
@@ -45,31 +39,11 @@ pub(super) fn set_feature(device: &str, name: &str, on: bool) -> io::Result<()> 
     ethtool_ioctl(device, &mut request)
 }
 
-/// Reads a driver's private flag; `NotFound` if it has none of that name.
-pub(super) fn private_flag(device: &str, name: &str) -> io::Result<bool> {
-    Ok(private_flag_mask(device, name)? & ethtool_value_ioctl(device, ETHTOOL_GPFLAGS, 0)? != 0)
-}
-
-pub(super) fn set_private_flag(device: &str, name: &str, on: bool) -> io::Result<()> {
-    let mask = private_flag_mask(device, name)?;
-    let others = ethtool_value_ioctl(device, ETHTOOL_GPFLAGS, 0)? & !mask;
-    let flags = if on { others | mask } else { others };
-    ethtool_value_ioctl(device, ETHTOOL_SPFLAGS, flags).map(drop)
-}
-
-fn private_flag_mask(device: &str, name: &str) -> io::Result<u32> {
-    if !(1..=u32::BITS).contains(&private_flag_count(device)) {
-        return Err(io::ErrorKind::NotFound.into());
-    }
-    Ok(1 << string_set_index(device, ETH_SS_PRIV_FLAGS, name)?.ok_or(io::ErrorKind::NotFound)?)
-}
-
-/// The index of `name` in the ethtool string set `set` of `device`. The caller has checked that the set fits into
-/// [`StringSet`].
-fn string_set_index(device: &str, set: u32, name: &str) -> io::Result<Option<usize>> {
+/// The bit of the feature `name`. The caller has checked that the names fit into [`StringSet`].
+fn feature_bit(device: &str, name: &str) -> io::Result<Option<usize>> {
     let mut names = StringSet {
         command: ETHTOOL_GSTRINGS,
-        set,
+        set: ETH_SS_FEATURES,
         count: 0,
         names: [[0; 32]; MAX_FEATURE_WORDS * 32],
     };
@@ -114,7 +88,7 @@ impl GetFeatures {
     }
 }
 
-/// The kernel's `struct ethtool_gstrings`: the names of a device's features or private flags.
+/// The kernel's `struct ethtool_gstrings`: the names of a device's features.
 #[repr(C)]
 struct StringSet {
     command: u32,

@@ -12,8 +12,6 @@ pub(crate) enum Setting {
     Sysctl(&'static str, &'static str, &'static str),
     /// An offload that must be off.
     Feature(&'static str),
-    /// A driver's private flag that must be on.
-    PrivateFlag(&'static str),
     /// The least MTU that the device must have.
     MinimumMtu(&'static str),
 }
@@ -29,7 +27,7 @@ pub(super) const SYSCTLS_RESET_BY_GLOBAL_WRITES: [Setting; 3] = [
 /// The sysctl that stops the kernel from answering any ARP request on a device.
 pub(super) const NO_ARP: Setting = Setting::Sysctl("ipv4", "arp_ignore", "8");
 /// The settings that every data-plane device needs in addition to `SYSCTLS_RESET_BY_GLOBAL_WRITES`.
-pub(super) const REQUIRED_DEVICE_SETTINGS: [Setting; 8] = [
+pub(super) const REQUIRED_DEVICE_SETTINGS: [Setting; 7] = [
     NO_ARP,
     // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
     Setting::Sysctl("ipv4", "rp_filter", "1"),
@@ -40,8 +38,6 @@ pub(super) const REQUIRED_DEVICE_SETTINGS: [Setting; 8] = [
     Setting::Feature("rx-lro"),
     // In this form of GRO each packet keeps its own headers, which the TC program cannot rewrite.
     Setting::Feature("rx-gro-list"),
-    // Otherwise i40e drops the peer's advertisements, whose source is the virtual MAC address.
-    Setting::PrivateFlag("disable-source-pruning"),
 ];
 const HARDWARE_GRO: Setting = Setting::Feature("rx-gro-hw");
 const VLAN_TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-hw-parse");
@@ -71,7 +67,7 @@ impl Setting {
     pub(super) fn name(self) -> String {
         match self {
             Self::Sysctl(family, name, _) => format!("{family}.{name}"),
-            Self::Feature(name) | Self::PrivateFlag(name) => name.to_owned(),
+            Self::Feature(name) => name.to_owned(),
             Self::MinimumMtu(_) => "mtu".to_owned(),
         }
     }
@@ -80,7 +76,6 @@ impl Setting {
         match self {
             Self::Sysctl(_, _, value) | Self::MinimumMtu(value) => value,
             Self::Feature(_) => "0",
-            Self::PrivateFlag(_) => "1",
         }
     }
 
@@ -99,7 +94,6 @@ impl Setting {
                 Ok(text.trim().to_owned())
             }
             Self::Feature(name) => features::is_feature_on(device, name).map(digit),
-            Self::PrivateFlag(name) => features::private_flag(device, name).map(digit),
             // A larger MTU reads as the minimum, so that it is not changed.
             Self::MinimumMtu(minimum) => {
                 let minimum = minimum.parse().map_err(io::Error::other)?;
@@ -114,7 +108,6 @@ impl Setting {
                 std::fs::write(sysctl_path(device, family, name), value)
             }
             Self::Feature(name) => features::set_feature(device, name, value != "0"),
-            Self::PrivateFlag(name) => features::set_private_flag(device, name, value != "0"),
             Self::MinimumMtu(_) => {
                 lookup::set_mtu(device, value.parse().map_err(io::Error::other)?)
             }

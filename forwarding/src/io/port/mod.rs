@@ -77,6 +77,15 @@ pub struct FlushReport {
     pub device_down_drops: u64,
 }
 
+impl FlushReport {
+    pub(crate) const fn add(&mut self, other: Self) {
+        self.packets += other.packets;
+        self.bytes += other.bytes;
+        self.tx_queue_drops += other.tx_queue_drops;
+        self.device_down_drops += other.device_down_drops;
+    }
+}
+
 /// Receives and sends the frames of one device.
 pub trait Port: Send {
     /// Replaces the content of `batch` with pending frames. The batch is empty if none are pending.

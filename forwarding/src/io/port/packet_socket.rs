@@ -4,6 +4,8 @@
 //! bound, never sees frames sent by this host (`PACKET_IGNORE_OUTGOING`), and puts the kernel's offload header before
 //! each frame. Workers that share a device form one fanout group: the kernel spreads frames by flow, and keeps the
 //! fragments of one datagram together.
+//!
+//! Frames leave through the qdisc. With `PACKET_QDISC_BYPASS`, Linux would drop them whenever the card's queue is stopped.
 #![expect(
     unsafe_code,
     reason = "packet socket options and recvmmsg/sendmmsg have no safe wrapper"
@@ -38,7 +40,6 @@ pub struct Fanout {
 pub(super) struct PacketSocket {
     fd: OwnedFd,
     ifindex: c_int,
-    bypasses_qdisc: bool,
 }
 
 impl PacketSocket {
@@ -49,14 +50,11 @@ impl PacketSocket {
         let socket = Self {
             fd: socket.into(),
             ifindex: c_int::try_from(ifindex).map_err(io::Error::other)?,
-            bypasses_qdisc: !xdp::has_shaper(ifindex).unwrap_or(false),
         };
         socket.set_option(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
         socket.set_option(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
         socket.set_option(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
         socket.attach_filter(&UNTAGGED_ONLY)?;
-        let bypass = i32::from(socket.bypasses_qdisc);
-        socket.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &bypass)?;
         socket.set_buffer_size(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER_BYTES)?;
         socket.set_buffer_size(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER_BYTES)?;
         Ok(socket)
@@ -91,31 +89,12 @@ impl PacketSocket {
         self.add_membership(libc::PACKET_MR_PROMISC, MacAddr::ZERO)
     }
 
-    /// Prepares to send a frame with this `offload`.
-    ///
-    /// With `PACKET_QDISC_BYPASS` the kernel drops a frame that the device cannot segment. The first large frame turns the
-    /// bypass off for good, so that small frames do not overtake large ones.
-    pub(super) fn disable_qdisc_bypass_if_gso(&mut self, offload: super::Offload) {
-        if matches!(offload, super::Offload::Segments(_)) {
-            self.disable_qdisc_bypass();
-        }
-    }
-
-    /// Prepares to send frames with `mark`, and returns it with this device added. The bypass would skip the egress filter
-    /// that reads the mark.
-    pub(super) fn prepare_for_mark(&mut self, mark: QueueMark) -> QueueMark {
+    /// Adds this device to `mark`, for the egress filter that reads it.
+    pub(super) fn with_device(&self, mark: QueueMark) -> QueueMark {
         if mark == QueueMark::NONE {
             return mark;
         }
-        self.disable_qdisc_bypass();
         mark.with_device(self.ifindex.cast_unsigned())
-    }
-
-    fn disable_qdisc_bypass(&mut self) {
-        if self.bypasses_qdisc {
-            let result = self.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32);
-            self.bypasses_qdisc = result.is_err();
-        }
     }
 
     /// Binds to the device. `protocol` is `ETH_P_ALL` to receive every frame, or 0 to send only.
@@ -140,17 +119,36 @@ impl PacketSocket {
         }
     }
 
-    /// Adds `mac` to the device's receive filter, or enables promiscuous mode if that fails.
+    /// Makes the device receive the frames for `mac`.
+    ///
+    /// A virtual MAC address takes promiscuous mode. Some cards drop every frame whose source is in their unicast filter,
+    /// and so those of the other node.
     pub(super) fn accept_mac(&self, mac: MacAddr) -> io::Result<()> {
-        let kind = if mac == MacAddr::MULTICAST_WILDCARD {
-            libc::PACKET_MR_ALLMULTI
-        } else if mac.is_multicast_or_broadcast() {
-            libc::PACKET_MR_MULTICAST
-        } else {
-            libc::PACKET_MR_UNICAST
-        };
-        self.add_membership(kind, mac)
-            .or_else(|_| self.add_membership(libc::PACKET_MR_PROMISC, mac))
+        let promiscuous = || self.add_membership(libc::PACKET_MR_PROMISC, MacAddr::ZERO);
+        if mac.is_multicast_or_broadcast() {
+            let kind = match mac {
+                MacAddr::MULTICAST_WILDCARD => libc::PACKET_MR_ALLMULTI,
+                _ => libc::PACKET_MR_MULTICAST,
+            };
+            return self.add_membership(kind, mac).or_else(|_| promiscuous());
+        }
+        if self.may_be_virtual_function() {
+            let _promiscuous_mode_remains = self.add_membership(libc::PACKET_MR_UNICAST, mac);
+        }
+        promiscuous()
+    }
+
+    /// Whether the device may be an SR-IOV function, whose host can ignore a request for promiscuous mode.
+    fn may_be_virtual_function(&self) -> bool {
+        let name = nix::net::if_::if_indextoname(self.ifindex.cast_unsigned());
+        name.is_ok_and(|name| {
+            matches!(
+                crate::io::device::driver(&name.to_string_lossy())
+                    .name
+                    .as_str(),
+                "iavf" | "igbvf" | "ixgbevf" | "mlx4_en" | "mlx5_core" | "bnxt_en"
+            )
+        })
     }
 
     fn add_membership(&self, kind: c_int, mac: MacAddr) -> io::Result<()> {
@@ -201,7 +199,6 @@ impl PacketSocket {
         Ok(Self {
             fd: self.fd.try_clone()?,
             ifindex: self.ifindex,
-            bypasses_qdisc: self.bypasses_qdisc,
         })
     }
 

@@ -120,12 +120,11 @@ impl Port for PnetPort {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.disable_qdisc_bypass_if_gso(offload);
         self.queue.push(frame, offload);
     }
 
     fn set_mark(&mut self, mark: QueueMark) {
-        self.queue.next_mark = self.socket.prepare_for_mark(mark);
+        self.queue.next_mark = self.socket.with_device(mark);
     }
 
     fn flush(&mut self) -> FlushReport {

@@ -10,6 +10,10 @@ use types::shaping::QueueMark;
 use super::packet_socket::{Fanout, PacketSocket, is_device_down};
 use super::{FlushReport, Offload, Port, RxBatch, TxQueue};
 
+/// `TC_PRIO_INTERACTIVE`. It selects the first band of `pfifo_fast` and `fq`. The default `fq_codel` takes it as the number
+/// of a flow queue, which is then another than the heartbeat thread's.
+const CONTROL_PRIORITY: i32 = 6;
+
 /// A port that sends and receives batches of frames through a packet socket.
 pub struct RawSocket {
     socket: PacketSocket,
@@ -34,6 +38,14 @@ impl RawSocket {
         let socket = PacketSocket::unbound(ifindex)?;
         socket.bind(0)?;
         Ok(Self::from_socket(socket))
+    }
+
+    /// Opens a transmit-only port whose frames overtake forwarded traffic in the qdisc.
+    pub fn open_for_control_frames(ifindex: u32) -> io::Result<Self> {
+        let port = Self::open_send_only(ifindex)?;
+        let socket = &port.socket;
+        socket.set_option(libc::SOL_SOCKET, libc::SO_PRIORITY, &CONTROL_PRIORITY)?;
+        Ok(port)
     }
 
     fn from_socket(socket: PacketSocket) -> Self {
@@ -82,12 +94,11 @@ impl Port for RawSocket {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.disable_qdisc_bypass_if_gso(offload);
         self.queue.push(frame, offload);
     }
 
     fn set_mark(&mut self, mark: QueueMark) {
-        self.queue.next_mark = self.socket.prepare_for_mark(mark);
+        self.queue.next_mark = self.socket.with_device(mark);
     }
 
     fn flush(&mut self) -> FlushReport {

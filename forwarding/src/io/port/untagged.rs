@@ -1,8 +1,11 @@
-//! A socket filter that rejects frames of other VLANs.
+//! Socket filters that select VLANs. They also reject this host's outgoing frames, which a fanout group receives in spite of
+//! `PACKET_IGNORE_OUTGOING`.
 
 /// A classic BPF socket filter that admits only untagged and priority-tagged (VLAN 0) frames. The kernel strips the tag
 /// before delivery, so frames of other VLANs would otherwise look untagged.
-pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
+pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 9] = [
+    LOAD_PACKET_TYPE,
+    instruction(BPF_JUMP_IF_EQUAL, 5, PACKET_OUTGOING),
     // Loads SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT, which is nonzero if the frame had a tag.
     instruction(BPF_LOAD_WORD, 0, 0xffff_f000 + 48),
     instruction(BPF_JUMP_IF_EQUAL, 4, 0),
@@ -14,8 +17,17 @@ pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
     instruction(BPF_RETURN, 0, u32::MAX),
 ];
 
-/// A classic BPF socket filter for a VLAN trunk, which admits every frame.
-pub(super) const ALL_VLANS: [libc::sock_filter; 1] = [instruction(BPF_RETURN, 0, u32::MAX)];
+/// A classic BPF socket filter for a VLAN trunk, which admits every VLAN.
+pub(super) const ALL_VLANS: [libc::sock_filter; 4] = [
+    LOAD_PACKET_TYPE,
+    instruction(BPF_JUMP_IF_EQUAL, 1, PACKET_OUTGOING),
+    instruction(BPF_RETURN, 0, u32::MAX),
+    instruction(BPF_RETURN, 0, 0),
+];
+
+/// Loads `SKF_AD_OFF + SKF_AD_PKTTYPE`.
+const LOAD_PACKET_TYPE: libc::sock_filter = instruction(BPF_LOAD_WORD, 0, 0xffff_f000 + 4);
+const PACKET_OUTGOING: u32 = 4;
 
 /// The classic BPF opcode `BPF_LD | BPF_W | BPF_ABS`, which loads a 32-bit word.
 const BPF_LOAD_WORD: u16 = 0x20;

@@ -57,7 +57,7 @@ impl NeighborActor {
         let to = (self.next_hop_mac(hop)?, address);
         wire::build::echo_request(&mut self.state.scratch, from, to, (PROBE_ECHO_ID, sequence))?;
         self.tx_ports
-            .queue_frame(interface.port, &self.state.scratch, Offload::None);
+            .queue_control_frame(interface.port, &self.state.scratch, Offload::None);
         Some(())
     }
 
@@ -69,7 +69,7 @@ impl NeighborActor {
             let announcements = &mut self.state.nat_announcements;
             announcements.send_due(interface, epoch, |frame| {
                 self.tx_ports
-                    .queue_frame(interface.port, frame, Offload::None);
+                    .queue_control_frame(interface.port, frame, Offload::None);
             });
         }
     }

@@ -143,7 +143,7 @@ pub(crate) fn next_hop_via(device: InterfaceSlot, mtu: u16) -> NextHop {
         is_to_svr_peer: false,
         dst_mac: NEIGHBOR_MAC,
         src_mac: VIRTUAL_MAC,
-        device_mac: DEVICE_MAC,
+        device_mac: Some(DEVICE_MAC),
         mtu,
     }
 }
