@@ -7,6 +7,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::IntoRawFd as _;
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, Node, Router};
@@ -18,6 +19,8 @@ use wire::icmp::EchoCodec;
 use wire::presence;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+/// The `SO_PRIORITY` with which a probe overtakes forwarded traffic in the qdisc.
+const CONTROL_PRIORITY: u32 = 6;
 /// Socket read timeout, which determines how often the probe's deadline is checked.
 const SOCKET_READ_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -135,7 +138,10 @@ fn solicit_neighbor(link: &OnLinkSource, target: IpAddr, clock: Clock) -> io::Re
     let device = device.ok_or(io::ErrorKind::NotFound)?;
     let mac = device.mac.map(|mac| MacAddr(mac.octets()));
     let mac = mac.ok_or_else(|| io::Error::other("the device has no MAC address"))?;
+    let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
+    socket.set_priority(CONTROL_PRIORITY)?;
     let config = pnet_datalink::Config {
+        socket_fd: Some(socket.into_raw_fd()),
         read_timeout: Some(SOCKET_READ_TIMEOUT),
         promiscuous: false,
         ..pnet_datalink::Config::default()

@@ -52,6 +52,8 @@ pub(crate) struct MemberWithSockets {
     pub(crate) conflict_probe_socket: Option<Arc<PacketSocketPair>>,
     pub(crate) liveness_socket: Option<Arc<PacketSocketPair>>,
     pub(crate) link_check_reply_socket: Option<Arc<PacketSocketPair>>,
+    /// Receives the replies to the link check's probes from the MAC address that a provider sees.
+    pub(crate) provider_reply_socket: Option<Arc<PacketSocketPair>>,
     /// Receives the replies to the link check on PPPoE lines; `None` before the first session.
     pub(crate) pppoe_echo_socket: Option<Arc<PacketSocketPair>>,
 }
@@ -100,6 +102,15 @@ impl MemberWithSockets {
             link_check_reply_socket: before
                 .and_then(|known| known.link_check_reply_socket.clone())
                 .or_else(|| open(Filter::link_check_replies(family, plan.device_mac()))),
+            provider_reply_socket: before
+                .filter(|known| known.plan.provider_macs == plan.provider_macs)
+                .and_then(|known| known.provider_reply_socket.clone())
+                .or_else(|| {
+                    open(Filter::link_check_replies(
+                        family,
+                        plan.provider_macs.first()?.1,
+                    ))
+                }),
             pppoe_echo_socket: before
                 .and_then(|known| known.pppoe_echo_socket.clone())
                 .or_else(|| {
@@ -122,6 +133,12 @@ impl MemberWithSockets {
                 &self.liveness_socket,
                 &self.link_check_reply_socket,
             ])
+            .chain(
+                self.plan
+                    .provider_macs
+                    .first()
+                    .map(|_| &self.provider_reply_socket),
+            )
             .chain(
                 self.plan
                     .pppoe_sessions

@@ -71,7 +71,7 @@ pub(crate) fn poll_carriers(
         }
         let mut polled = [PollFd::new(events.poll_fd(), PollFlags::POLLIN)];
         follows_event = ppoll(&mut polled, Some(POLL_INTERVAL.into()), None) != Ok(0);
-        events.drain(&mut [0; 1]);
+        events.drain(&mut [0; 1], |_| ());
     }
 }
 

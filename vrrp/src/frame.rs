@@ -256,14 +256,13 @@ impl FrameCodec {
         rewrite::set_source_mac(out, self.mac);
         is_whole
     }
+}
 
-    /// Writes the gratuitous ARP or unsolicited NA for `address` into `out`.
-    pub fn write_announcement(&self, address: IpAddr, out: &mut Vec<u8>) {
-        let mac = self.mac;
-        match address {
-            IpAddr::V4(ip) => build::gratuitous_arp(out, arp::HostAddresses { mac, ip }),
-            IpAddr::V6(ip) => build::unsolicited_na(out, ndp::HostAddresses { mac, ip }),
-        }
+/// Writes the gratuitous ARP or unsolicited NA for `address` and `mac` into `out`.
+pub(crate) fn write_announcement(mac: MacAddr, address: IpAddr, out: &mut Vec<u8>) {
+    match address {
+        IpAddr::V4(ip) => build::gratuitous_arp(out, arp::HostAddresses { mac, ip }),
+        IpAddr::V6(ip) => build::unsolicited_na(out, ndp::HostAddresses { mac, ip }),
     }
 }
 

@@ -53,7 +53,7 @@ pub use status::{
 };
 pub use vrrp_machine::admission::IgnoredRouter;
 pub use vrrp_machine::frame_tests::FrameKind;
-pub use vrrp_machine::link_check::Connectivity;
+pub use vrrp_machine::link_check::{Connectivity, NetworkKind};
 pub use vrrp_machine::{
     CONFIG_CHANGE_GRACE_PERIOD, DualActive, Family, GroupState,
     MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, NeighborPenaltyInput, NeighborReachability,

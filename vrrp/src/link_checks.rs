@@ -7,13 +7,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use types::{Giid, Instant, MacAddr, NodeId, VlanId};
-use vrrp_machine::Family;
 use vrrp_machine::frame_tests::{FrameKind, FrameTests};
 use vrrp_machine::link_check::{
-    Connectivity, DeviceCheck, LINK_CHECK_INTERVAL, LinkCheckFrame, TickInputs,
+    Connectivity, DeviceCheck, LINK_CHECK_INTERVAL, LinkCheckFrame, NetworkKind, TickInputs,
 };
 use wire::link_hello::{Codec, Hello};
-use wire::presence;
+use wire::{ethernet, presence};
 
 use crate::member::Member;
 use crate::plan::GroupPlan;
@@ -43,11 +42,12 @@ pub struct LinkCheckPlan {
 pub struct NetworkPlan {
     /// The network-interface's VLAN.
     pub vlan: VlanId,
-    /// Whether the network is a PPPoE line, on which the active node sends from the shared MAC address.
-    pub is_pppoe: bool,
+    /// Whether the network is a provider's line, and of which kind.
+    pub kind: NetworkKind,
     /// The largest payload of an Ethernet frame that the router sends on the network.
     pub mtu: u16,
-    /// The source address of ARP requests: this node's own (non-virtual) address, or the unspecified address.
+    /// The source address of ARP requests: this node's own address, the router's on a provider's line, or the unspecified
+    /// address.
     pub source: Ipv4Addr,
     /// The hosts to probe, best first.
     pub hosts_to_probe: Vec<IpAddr>,
@@ -64,6 +64,8 @@ pub struct LinkCheckStatus {
     pub unanswered_hosts: Vec<(Giid, IpAddr)>,
     /// The kinds of frame that are lost on networks that pass ordinary hellos.
     pub lost_frames: Vec<(Giid, FrameKind)>,
+    /// The Ethernet lines on which this node is active, and neither the peer nor the provider replies.
+    pub silent_lines: Vec<Giid>,
 }
 
 impl LinkCheckStatus {
@@ -71,6 +73,14 @@ impl LinkCheckStatus {
     pub fn is_isolated(&self, interface: Giid) -> bool {
         self.connectivity_by_interface.get(&interface) == Some(&Connectivity::Isolated)
     }
+}
+
+/// A hello of the peer, with the addresses and length of its frame.
+pub(crate) struct ReceivedHello {
+    hello: Hello,
+    src: MacAddr,
+    dst: MacAddr,
+    length: usize,
 }
 
 #[derive(Debug)]
@@ -114,46 +124,48 @@ impl LinkChecks {
             .retain(|name, _| plan.devices.contains_key(name));
         for (name, networks) in &plan.devices {
             self.frame_tests.entry(name.clone()).or_default();
-            let is_pppoe = |id| networks.get(&id).is_some_and(|it| it.is_pppoe);
+            let kind = |id| networks.get(&id).map(|it| it.kind).unwrap_or_default();
             let networks = networks
                 .iter()
                 .map(|(id, it)| (*id, it.hosts_to_probe.as_slice()));
             let check = self.devices.entry(name.clone()).or_default();
-            check.configure(networks, is_pppoe, is_startup);
+            check.configure(networks, kind, is_startup);
         }
         self.plan = plan;
     }
 
-    /// The source MAC address and content of `frame`, if it is a link check hello from the peer.
-    pub(crate) fn parse_hello(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
-        self.codec
-            .parse(frame)
-            .filter(|(_, it)| it.node != self.node)
+    /// Parses `frame`, if it is a link check hello from the peer.
+    pub(crate) fn parse_hello(&self, frame: &[u8]) -> Option<ReceivedHello> {
+        let (src, hello) = self.codec.parse(frame)?;
+        let (header, _) = ethernet::Header::parse(frame)?;
+        (hello.node != self.node).then_some(ReceivedHello {
+            hello,
+            src,
+            dst: header.dst,
+            length: frame.len(),
+        })
     }
 
-    pub(crate) fn on_hello(
-        &mut self,
-        member: &Member,
-        is_active: bool,
-        (src, hello): (MacAddr, Hello),
-    ) {
+    pub(crate) fn on_hello(&mut self, member: &Member, is_active: bool, received: ReceivedHello) {
+        if received.hello.test.is_some() {
+            return self.on_test(member, is_active, &received);
+        }
+        let ReceivedHello {
+            hello, src, dst, ..
+        } = received;
         let (interface, is_two_way) = (hello.interface, hello.receives_peer_hellos);
-        let is_pppoe = self
-            .network(member, interface)
-            .is_some_and(|it| it.is_pppoe);
-        // On a PPPoE line, a hello counts only between an active node and a standby.
-        // The IPv4 member has the shared MAC address.
-        let is_from_active = member.plan.mac == Some(src);
-        if is_pppoe && (is_from_active == is_active || member.plan.addresses.family() != Family::V4)
-        {
+        let network = self.network(member, interface);
+        let provider_mac = network.and_then(|it| provider_mac(member, it));
+        // On a provider's line, a hello does not count between two active nodes, nor between two standbys.
+        if provider_mac == Some(if is_active { src } else { dst }) {
             return;
         }
         if let Some(tests) = self.frame_tests.get_mut(member.device()) {
             tests.on_hello(interface, is_two_way && hello.answers_tests);
         }
         let reply = self.devices.get_mut(member.device()).and_then(|check| {
-            if is_pppoe && is_from_active {
-                check.on_pppoe_hello(interface, src, is_two_way)
+            if provider_mac.is_some() && !is_active {
+                check.on_line_hello(interface, src, is_two_way)
             } else {
                 check.on_hello(interface, src, is_two_way)
             }
@@ -185,14 +197,7 @@ impl LinkChecks {
         self.add_probe_targets_from_peer(&Arc::clone(&self.plan).peer_unanswered_hosts);
         for member in members {
             self.read_pppoe_echo_replies(member, buffer);
-            let check = self.devices.get_mut(member.device());
-            if let Some((check, port)) = check.zip(member.link_check_reply_socket.as_ref()) {
-                port.for_each_frame(buffer, |frame| {
-                    if let Some((host, _)) = presence::parse_neighbor_reply(frame) {
-                        check.on_probe_reply(host);
-                    }
-                });
-            }
+            self.read_probe_replies(member, is_active, buffer);
         }
         let hears_peer = self.devices.values().any(DeviceCheck::receives_peer_hellos);
         let peer_reachable_hosts = hears_peer
@@ -211,9 +216,28 @@ impl LinkChecks {
             }
         }
         self.run_frame_tests(members, is_active);
-        self.update_status();
+        self.update_status(is_active);
         for (member, frame) in frames {
             self.send(member, is_active, frame);
+        }
+    }
+
+    fn read_probe_replies(&mut self, member: &Member, is_active: bool, buffer: &mut [u8]) {
+        let Some(check) = self.devices.get_mut(member.device()) else {
+            return;
+        };
+        // A reply to the shared MAC address that is flooded to the standby says nothing about its own frames.
+        let sockets = [
+            (&member.link_check_reply_socket, true),
+            (&member.provider_reply_socket, is_active),
+        ];
+        for (socket, counts) in sockets {
+            let Some(socket) = socket else { continue };
+            socket.for_each_frame(buffer, |frame| {
+                if counts && let Some((host, _)) = presence::parse_neighbor_reply(frame) {
+                    check.on_probe_reply(host);
+                }
+            });
         }
     }
 
@@ -244,10 +268,18 @@ impl LinkChecks {
             .is_some_and(DeviceCheck::counts_as_link_down)
     }
 
-    fn update_status(&mut self) {
+    fn update_status(&mut self, is_active: bool) {
         let devices = || self.devices.values();
+        let states: BTreeMap<_, _> = devices().flat_map(DeviceCheck::states).collect();
+        let networks = self.plan.devices.values().flatten();
+        let silent_lines = networks.filter(|(id, it)| {
+            is_active
+                && it.kind == NetworkKind::EthernetLine
+                && states.get(id) == Some(&Connectivity::Silent)
+        });
         self.status = Arc::new(LinkCheckStatus {
-            connectivity_by_interface: devices().flat_map(DeviceCheck::states).collect(),
+            silent_lines: silent_lines.map(|(id, _)| *id).collect(),
+            connectivity_by_interface: states,
             reachable_hosts: devices().flat_map(DeviceCheck::reachable_hosts).collect(),
             unanswered_hosts: devices().flat_map(DeviceCheck::unanswered_hosts).collect(),
             lost_frames: self
@@ -278,8 +310,7 @@ impl LinkChecks {
         let Some((network, port)) = network.zip(member.port()) else {
             return;
         };
-        let shared_mac = member.plan.mac.filter(|_| network.is_pppoe && is_active);
-        let mac = shared_mac.unwrap_or_else(|| member.plan.device_mac());
+        let mac = source_mac(member, network, is_active);
         let frame = match transmit {
             LinkCheckFrame::Hello {
                 dst,
@@ -314,12 +345,29 @@ impl LinkChecks {
                 let mut frame = Vec::new();
                 let _same_family =
                     presence::write_arp_or_ndp_request(&mut frame, (mac, source), (None, host));
+                wire::sender_mark::write(&mut frame, member.plan.device_mac());
                 frame
             }
         };
         // An error counts as a lost frame.
         let _lost = port.send_on_vlan(network.vlan, &frame);
     }
+}
+
+/// The only MAC address that the provider of `network` may see, if it has one.
+fn provider_mac(member: &Member, network: &NetworkPlan) -> Option<MacAddr> {
+    match network.kind {
+        NetworkKind::Ordinary => None,
+        NetworkKind::EthernetLine | NetworkKind::PppoeLine => {
+            member.plan.provider_mac(network.vlan)
+        }
+    }
+}
+
+/// The source MAC address of this node's hellos and probes on `network`.
+fn source_mac(member: &Member, network: &NetworkPlan, is_active: bool) -> MacAddr {
+    let shared = provider_mac(member, network).filter(|_| is_active);
+    shared.unwrap_or_else(|| member.plan.device_mac())
 }
 
 fn pppoe_session(member: &Member, network: &NetworkPlan) -> Option<wire::pppoe::Session> {

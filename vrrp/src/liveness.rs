@@ -78,9 +78,12 @@ pub(crate) struct LivenessProber {
 
 impl LivenessProber {
     pub(crate) fn send_probe(&mut self, plan: &MemberPlan, incarnation: u64) {
-        let unicast = plan.mac.or(self.results.last_message.map(|(mac, _)| mac));
-        let broadcast =
-            (unicast.is_none() || self.results.unicast_misses > 0).then_some(MacAddr::BROADCAST);
+        let learned = self.results.last_message.map(|(mac, _)| mac);
+        let unicast = plan.advert_mac().or(learned);
+        // A broadcast would show this node's own MAC address to a provider.
+        let may_broadcast = plan.probe_mac() == plan.device_mac();
+        let is_in_doubt = unicast.is_none() || self.results.unicast_misses > 0;
+        let broadcast = (may_broadcast && is_in_doubt).then_some(MacAddr::BROADCAST);
         self.results.unicast_misses = self.results.unicast_misses.saturating_add(1);
         for dst in unicast.into_iter().chain(broadcast) {
             let (vrid, is_ipv6) = vrid_and_is_ipv6(plan);
@@ -159,7 +162,12 @@ fn send_message(
     message: Message,
 ) {
     let mut frame = Vec::new();
-    liveness::write(&mut frame, dst, plan.device_mac(), message);
+    let src = if message.is_reply {
+        plan.probe_mac()
+    } else {
+        plan.device_mac()
+    };
+    liveness::write(&mut frame, dst, src, message);
     // An error counts as a lost probe.
     let _lost = port.map(|port| port.send(&frame));
 }

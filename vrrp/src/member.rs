@@ -1,5 +1,6 @@
 //! The I/O of one virtual router: sockets, frames, announcements and counters.
 
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use vrrp_machine::{
     VirtualRouter,
 };
 use wire::vrrp::{ChecksumForm, Header};
-use wire::{build, probe};
+use wire::{build, probe, sender_mark};
 
 use crate::announce::Announcer;
 use crate::bound_member::MemberWithSockets;
-use crate::frame::{FrameCodec, Invalid};
+use crate::frame::{self, FrameCodec, Invalid};
 use crate::line_probe;
 use crate::liveness::{LivenessProber, ProbeResults};
 use crate::plan::MemberPlan;
@@ -27,6 +28,8 @@ use crate::unicast::UnicastPeers;
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of announcements that one member sends before the thread serves the other members and its timers.
 const MAX_ANNOUNCEMENTS_PER_BATCH: usize = 128;
+/// How many different advertisements are remembered, because a switch may return one after the priority has changed.
+const REMEMBERED_ADVERTS: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Member {
@@ -40,6 +43,7 @@ pub(crate) struct Member {
     pub(crate) conflict_probe_socket: Option<Arc<PacketSocketPair>>,
     pub(crate) liveness_prober: LivenessProber,
     pub(crate) link_check_reply_socket: Option<Arc<PacketSocketPair>>,
+    pub(crate) provider_reply_socket: Option<Arc<PacketSocketPair>>,
     /// Receives the replies to the link check on PPPoE lines; `None` before the first session.
     pub(crate) pppoe_echo_socket: Option<Arc<PacketSocketPair>>,
     pub(crate) has_carrier: bool,
@@ -49,8 +53,8 @@ pub(crate) struct Member {
     pub(crate) filter: AdvertFilter,
     counters: Counters,
     frame: Vec<u8>,
-    /// The frame of the last advertisement sent, which some virtual switches send back.
-    last_advert: Vec<u8>,
+    /// The frames of the last advertisements sent, oldest first.
+    recent_adverts: VecDeque<Vec<u8>>,
 }
 
 /// A virtual router's counters and last events, for `show vrrp`.
@@ -95,11 +99,12 @@ impl Member {
                 results: ProbeResults::default(),
             },
             link_check_reply_socket: bound.link_check_reply_socket,
+            provider_reply_socket: bound.provider_reply_socket,
             pppoe_echo_socket: bound.pppoe_echo_socket,
             has_carrier: false,
             link_up: false,
             filter: AdvertFilter::default(),
-            last_advert: Vec::new(),
+            recent_adverts: VecDeque::new(),
             counters: Counters::default(),
             frame: Vec::with_capacity(2_048),
             plan: bound.plan,
@@ -122,6 +127,7 @@ impl Member {
         let has_moved = (new.resolved_device, new.mac) != (old.resolved_device, old.mac);
         let has_changed = has_moved
             || new.max_announcement_interval != old.max_announcement_interval
+            || new.provider_macs != old.provider_macs
             || new.pppoe_sessions != old.pppoe_sessions
             || new.announced_addresses != old.announced_addresses;
         if has_moved {
@@ -131,6 +137,7 @@ impl Member {
         self.liveness_prober.socket = next.liveness_socket;
         self.conflict_probe_socket = next.conflict_probe_socket;
         self.link_check_reply_socket = next.link_check_reply_socket;
+        self.provider_reply_socket = next.provider_reply_socket;
         self.pppoe_echo_socket = next.pppoe_echo_socket;
         self.unicast.set_peers(next.unicast_peer_sockets);
         self.plan = next.plan;
@@ -165,9 +172,10 @@ impl Member {
         let Some(address) = virtual_address.or(is_ipv4.then_some(line_probe::ADDRESS)) else {
             return;
         };
+        let mac = self.plan.probe_mac();
         match signer {
-            Some(it) => it.write_probe(&mut self.frame, device.mac, (address, probe), now),
-            None => probe::write(&mut self.frame, device.mac, address, probe),
+            Some(it) => it.write_probe(&mut self.frame, mac, (address, probe), now),
+            None => probe::write(&mut self.frame, mac, address, probe),
         }
         if virtual_address.is_none() {
             // The provider must see only the shared MAC address.
@@ -202,6 +210,9 @@ impl Member {
             return AdvertReadResult::Empty;
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
+        if self.recent_adverts.iter().any(|it| frame.starts_with(it)) {
+            return AdvertReadResult::Invalid;
+        }
         self.counters.last_source_mac = wire::ethernet::Header::parse(frame).map(|it| it.0.src);
         if let Some(copy) = signer.parse_advert(frame) {
             let header = copy.header;
@@ -268,8 +279,7 @@ impl Member {
         if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
             self.warn_rate_limited(now, reason.as_str());
         }
-        let is_reflected = !self.last_advert.is_empty() && frame.starts_with(&self.last_advert);
-        if reason == Invalid::Own && !is_reflected {
+        if reason == Invalid::Own {
             // The filter refuses it by its source, and reports the sender.
             return AdvertReadResult::Unsigned(Advert {
                 priority: Priority::LOWEST,
@@ -309,8 +319,8 @@ impl Member {
             priority: priority.get(),
             max_advertise_interval_cs: interval.centiseconds(),
         };
-        let mac = self.plan.mac.unwrap_or_else(|| self.plan.device_mac());
-        let from = (mac, self.source());
+        let mac = self.plan.advert_mac();
+        let from = (mac.unwrap_or_else(|| self.plan.device_mac()), self.source());
         if signer.is_some_and(|it| {
             it.write_advert(&mut self.frame, from, header, now)
                 .is_some()
@@ -323,11 +333,20 @@ impl Member {
         {
             return;
         }
-        self.last_advert.clone_from(&self.frame);
+        self.remember_buffered_advert();
         let is_sent = self.send_buffered_frame_to_routers();
         self.counters.adverts_sent += u64::from(is_sent);
         self.counters.resignations_sent +=
             u64::from(is_sent && priority == Priority::RELEASE_ACTIVE_ROLE);
+    }
+
+    fn remember_buffered_advert(&mut self) {
+        if self.recent_adverts.back() != Some(&self.frame) {
+            if self.recent_adverts.len() == REMEMBERED_ADVERTS {
+                self.recent_adverts.pop_front();
+            }
+            self.recent_adverts.push_back(self.frame.clone());
+        }
     }
 
     /// Sends the buffered VRRP packet to the multicast group, or to each unicast peer.
@@ -384,7 +403,10 @@ impl Member {
         let &(vlan, address) = plan
             .announced_addresses
             .get(index - plan.pppoe_sessions.len())?;
-        self.framer.write_announcement(address, &mut self.frame);
+        let mac = plan.virtual_mac_on(vlan);
+        let mac = mac.unwrap_or_else(|| plan.device_mac());
+        frame::write_announcement(mac, address, &mut self.frame);
+        sender_mark::write(&mut self.frame, plan.device_mac());
         Some(vlan)
     }
 
@@ -488,7 +510,7 @@ pub(crate) enum AdvertReadResult {
     /// A new copy of an advertisement, with the peer's signature.
     Signed(Advert),
     Unsigned(Advert),
-    /// An invalid frame was read and counted. More frames may be pending.
+    /// The frame was invalid and has been counted, or a switch has returned this node's own. More frames may be pending.
     Invalid,
     Empty,
 }
@@ -502,7 +524,7 @@ fn build_announcer(plan: &MemberPlan) -> Announcer {
 }
 
 fn build_frame_codec(plan: &MemberPlan, checksum: ChecksumForm) -> FrameCodec {
-    let mac = plan.mac.unwrap_or_else(|| plan.device_mac());
+    let mac = plan.advert_mac().unwrap_or_else(|| plan.device_mac());
     let addresses = plan.addresses.clone();
     FrameCodec::new((plan.vrid, mac), plan.source(), addresses, checksum)
         .with_unicast_addresses(plan.local_addresses.clone())

@@ -179,6 +179,8 @@ pub struct MemberPlan {
     /// The MAC address that neighbours learn for the virtual addresses, and that advertisements come from; `None` for
     /// the device's own.
     pub mac: Option<MacAddr>,
+    /// The VLANs whose provider must see one MAC address, and that address. It replaces both `mac` and the device's own there.
+    pub provider_macs: Vec<(VlanId, MacAddr)>,
     /// Whether the virtual router sends and receives advertisements. Otherwise it follows its group's state.
     pub advertises: bool,
     /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
@@ -213,6 +215,30 @@ impl MemberPlan {
             (VirtualAddresses::V4 { .. }, false) => Ipv4Addr::UNSPECIFIED.into(),
             (VirtualAddresses::V6 { .. }, false) => Ipv6Addr::UNSPECIFIED.into(),
         }
+    }
+
+    /// The only source address that may be used on `vlan`, if it has a provider.
+    pub(crate) fn provider_mac(&self, vlan: VlanId) -> Option<MacAddr> {
+        let mut macs = self.provider_macs.iter();
+        macs.find(|it| it.0 == vlan).map(|it| it.1)
+    }
+
+    /// The source address of the active node's probes and replies on the VLAN on which VRRP runs.
+    pub(crate) fn probe_mac(&self) -> MacAddr {
+        let vlan = self.resolved_device.map(|it| it.vlan);
+        vlan.and_then(|it| self.provider_mac(it))
+            .unwrap_or_else(|| self.device_mac())
+    }
+
+    /// The MAC address that the neighbours on `vlan` learn for the virtual addresses; `None` for the device's own.
+    pub(crate) fn virtual_mac_on(&self, vlan: VlanId) -> Option<MacAddr> {
+        self.provider_mac(vlan).or(self.mac)
+    }
+
+    /// [`Self::virtual_mac_on`] for the VLAN on which VRRP runs.
+    pub(crate) fn advert_mac(&self) -> Option<MacAddr> {
+        self.resolved_device
+            .map_or(self.mac, |it| self.virtual_mac_on(it.vlan))
     }
 
     /// The device's own MAC address; zero while the device is missing, in which case nothing is sent.

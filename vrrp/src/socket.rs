@@ -220,12 +220,15 @@ impl LinkEvents {
         Ok(Self(socket))
     }
 
-    /// Discards all queued events, and returns whether there were any or the queue had overflowed.
-    pub(crate) fn drain(&self, buffer: &mut [u8]) -> bool {
+    /// Passes each queued event to `take`, and returns whether there were any or the queue had overflowed.
+    pub(crate) fn drain(&self, buffer: &mut [u8], mut take: impl FnMut(&[u8])) -> bool {
         let mut any = false;
         loop {
             match receive_nonblocking(self.0.as_fd(), buffer) {
-                Ok(_) => any = true,
+                Ok(length) => {
+                    take(buffer.get(..length).unwrap_or_default());
+                    any = true;
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return any,
                 // The queue overflowed, which also means that a link changed.
                 Err(_) => return true,

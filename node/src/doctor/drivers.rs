@@ -39,13 +39,16 @@ async fn ethtool_output(query: &str, device: &str) -> String {
 }
 
 async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Check<'_>) {
-    let has_pruning =
-        |flags: String| find_field_value(&flags, "disable-source-pruning") == Some("off");
-    if is_lower && has_pruning(ethtool_output("--show-priv-flags", name).await) {
-        check.error(
-            format!("{name} ({driver}) drops the peer's VRRP advertisements by source pruning"),
-            format!("run 'ethtool --set-priv-flags {name} disable-source-pruning on', which resets the port"),
-        );
+    if driver == "bonding" {
+        let details = command_output("ip", &["-details", "link", "show", "dev", name]).await;
+        let details = details.unwrap_or_default();
+        let mut modes = ["balance-tlb", "balance-alb"].into_iter();
+        if let Some(mode) = modes.find(|it| details.contains(it)) {
+            check.warn(
+                format!("{name} is a bond in mode {mode}, which replaces the virtual MAC address in frames"),
+                "use the mode active-backup or 802.3ad",
+            );
+        }
     }
     if !is_lower && matches!(driver, "i40e" | "mlx5_core") {
         let channels = ethtool_output("--show-channels", name).await;
@@ -91,7 +94,7 @@ async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
 pub(super) async fn hypervisor_advice(device: &str) -> Option<&'static str> {
     match find_field_value(&ethtool_output("--driver", device).await, "driver")? {
         "vmxnet3" => Some(
-            "allow forged transmits, and MAC learning or promiscuous mode, on the VMware port group",
+            "allow forged transmits, and MAC learning or promiscuous mode with Net.ReversePathFwdCheckPromisc, in VMware",
         ),
         "hv_netvsc" => Some("enable MAC address spoofing on the Hyper-V adapter"),
         "iavf" | "ixgbevf" | "igbvf" => {

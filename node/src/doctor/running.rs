@@ -6,11 +6,16 @@ use std::path::Path;
 
 use clap::Parser;
 use config::bootstrap::BpfFastPathSetting;
+use config::valid::DeviceInterface;
 use serde_json::Value;
 
 use super::drivers::hypervisor_advice;
 use super::report::{Check, Report};
 use super::site::MachineConfig;
+use crate::plan::virtual_routers::provider_mac;
+
+const VIRTUAL_MAC_FIX: &str = "let both nodes' ports send from that address (Proxmox: macfilter off; VMware: forged transmits; \
+     Hyper-V: MAC address spoofing; a switch: port security), or set 'vrrp use-physical-address true'";
 
 /// The ID of a running node's process, or 0 if it is outside this PID namespace.
 #[derive(Clone, Copy)]
@@ -68,6 +73,11 @@ pub(super) async fn check_running_node(
         let [found, fix] = ["found", "next_step"].map(|key| json_string(failed, key));
         match json_string(failed, "name") {
             "virtual-mac" => report.start_check("virtual-mac").error(found, fix),
+            "services" | "interfaces" if shows_blocked_virtual_mac(site, found) => {
+                report
+                    .start_check("virtual-mac")
+                    .error(found, VIRTUAL_MAC_FIX);
+            }
             "clocks" => report.start_check("clocks").warn(found, fix),
             "roles" | "devices" | "addresses" => report.start_check("node").error(found, fix),
             _ => report.start_check("node").warn(found, fix),
@@ -80,11 +90,28 @@ pub(super) async fn check_running_node(
     let has_standby =
         bootstrap.peer().is_some() && !["peer", "roles", "standby"].into_iter().any(failed);
     let mut check = report.start_check("virtual-mac");
-    if has_standby || failed("virtual-mac") {
-        check.ok_if_no_finding("the standby reports no unreachable virtual MAC address");
+    if has_standby && failed("interfaces") {
+        check.skip("the test needs working links between the nodes");
+    } else if has_standby || failed("virtual-mac") {
+        check.ok_if_no_finding(
+            "frames from and to the virtual MAC addresses pass the active node's ports",
+        );
     } else {
         report_virtual_mac_probe_skipped(site, &mut check).await;
     }
+}
+
+/// Whether a failed check has `found` that frames of a virtual MAC address are lost. On a provider's line, the link check itself
+/// uses that address.
+fn shows_blocked_virtual_mac(site: &MachineConfig, found: &str) -> bool {
+    let mut devices = site.node.iter().flat_map(|it| &it.device_interfaces);
+    let is_failing_line = |device: &DeviceInterface| {
+        let mut interfaces = device.network_interfaces.iter();
+        interfaces.any(|it| provider_mac(device, it).is_some())
+            && found.contains(&format!("({})", device.linux_device_name))
+    };
+    found.contains("virtual MAC address")
+        || found.contains("neither the other node") && devices.any(is_failing_line)
 }
 
 /// Reports the findings of `show faults`, except those that a failed check of `ha` has too.

@@ -228,7 +228,9 @@ fn interfaces_failing_link_check(status: &GroupStatus) -> impl Iterator<Item = G
         let interfaces = member.device_interfaces.iter().copied();
         let is_isolated = move |it| status.link_checks.is_isolated(it);
         let is_dead = !member.link_up && interfaces.clone().any(is_isolated);
-        interfaces.filter(move |it| is_dead || is_isolated(*it))
+        // The standby cannot probe a provider's line, so its link is worth a try.
+        let silent_lines = &status.link_checks.silent_lines;
+        interfaces.filter(move |it| is_dead || is_isolated(*it) || silent_lines.contains(it))
     })
 }
 

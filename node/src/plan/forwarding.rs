@@ -209,11 +209,9 @@ fn interface_plan(
         group,
         vrrp_accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),
-        // A PPPoE session has one MAC address for both IP versions.
-        virtual_mac_v6: match network.pppoe {
-            Some(_) => device.virtual_mac_v4(),
-            None => device.virtual_mac_v6(),
-        },
+        virtual_mac_v6: super::virtual_routers::virtual_mac_v6(device, network),
+        has_one_mac: network.pppoe.is_none()
+            && super::virtual_routers::provider_mac(device, network).is_some(),
         addresses: interface_addresses(device, network),
         gateway_sources: network
             .addresses

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
-use types::VlanId;
+use types::{MacAddr, VlanId};
 use vrrp::{Family, MemberPlan, VirtualAddresses};
 
 use super::forwarding::encapsulation_of;
@@ -82,6 +82,7 @@ fn virtual_router_plan(
         resolved_device: vrrp_device_of(interface, found),
         vrid: vrrp.vrid,
         mac,
+        provider_macs: provider_macs(device),
         advertises: can_advertise && device.vrrp_advertising_interface().is_some(),
         announced_addresses: garp_and_na_addresses(device, vrrp, is_of_family),
         pppoe_sessions: match family {
@@ -94,6 +95,33 @@ fn virtual_router_plan(
         other_routers: other_routers.map(<[_]>::to_vec),
         addresses,
     })
+}
+
+/// The only MAC address that the provider of `interface` sees, for both families and from both nodes. Many providers bind a
+/// lease or a session to one. `None` unless the interface is a learned uplink with a virtual MAC address and no per-node address.
+pub(crate) fn provider_mac(
+    device: &DeviceInterface,
+    interface: &NetworkInterface,
+) -> Option<MacAddr> {
+    let mut addresses = ethernet_addresses(interface).iter();
+    let has_one =
+        interface.is_leased_uplink() && addresses.all(|it| it.interface.utility.is_none());
+    device.virtual_mac_v4().filter(|_| has_one)
+}
+
+/// The MAC address that the IPv6 neighbours of `interface` learn; `None` means the device's own.
+pub(crate) fn virtual_mac_v6(
+    device: &DeviceInterface,
+    interface: &NetworkInterface,
+) -> Option<MacAddr> {
+    provider_mac(device, interface).or_else(|| device.virtual_mac_v6())
+}
+
+fn provider_macs(device: &DeviceInterface) -> Vec<(VlanId, MacAddr)> {
+    let interfaces = device.network_interfaces.iter();
+    interfaces
+        .filter_map(|it| Some((it.vlan, provider_mac(device, it)?)))
+        .collect()
 }
 
 /// The addresses that hosts resolve by ARP or Neighbor Discovery. A PPPoE interface has none.

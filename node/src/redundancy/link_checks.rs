@@ -9,7 +9,7 @@ use ha::measured::HealthMeasurements;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Giid, Instant};
-use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
+use vrrp::{Connectivity, LinkCheckPlan, NetworkKind, NetworkPlan};
 
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
@@ -136,7 +136,10 @@ impl LinkCheckPlanner {
             let plan = |it: &NetworkInterface| {
                 let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);
                 let device_mtu = devices.get(&it.giid).map_or(u16::MAX, |it| it.mtu);
-                (it.giid, network_check_plan(it, device_mtu, hosts, round))
+                (
+                    it.giid,
+                    network_check_plan((device, it), device_mtu, hosts, round),
+                )
             };
             let plans = checked_interfaces(device).map(plan);
             (device.linux_device_name.clone(), plans.collect())
@@ -164,7 +167,7 @@ fn checked_interfaces(device: &DeviceInterface) -> impl Iterator<Item = &Network
 /// Builds the link check plan of one network. Each value of `round` selects different neighbours, because many may have
 /// left.
 fn network_check_plan(
-    interface: &NetworkInterface,
+    (device, interface): (&DeviceInterface, &NetworkInterface),
     device_mtu: u16,
     neighbors: &[IpAddr],
     round: usize,
@@ -179,11 +182,28 @@ fn network_check_plan(
         (Some(_), Some(session)) => session.mtu.saturating_add(PPPOE_HEADER_LEN),
         (Some(_), None) => ETHERNET_MTU.min(interface.mtu.saturating_add(PPPOE_HEADER_LEN)),
     };
+    let kind = match (
+        &interface.pppoe,
+        plan::virtual_routers::provider_mac(device, interface),
+    ) {
+        (Some(_), _) => NetworkKind::PppoeLine,
+        (None, Some(_)) => NetworkKind::EthernetLine,
+        (None, None) => NetworkKind::Ordinary,
+    };
+    // Some providers answer only the address that they have leased.
+    let leased = interface
+        .addresses
+        .iter()
+        .find_map(|it| match it.interface.ip {
+            IpAddr::V4(ip) => kind.is_line().then_some(ip),
+            IpAddr::V6(_) => None,
+        });
     NetworkPlan {
         mtu: mtu.min(device_mtu),
         vlan: interface.vlan,
-        is_pppoe: interface.pppoe.is_some(),
+        kind,
         source: plan::virtual_routers::advertisement_source_v4(interface)
+            .or(leased)
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         hosts_to_probe: gateways.iter().chain(sample).copied().collect(),
     }

@@ -1,5 +1,6 @@
 //! `show ha`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,8 +81,21 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         verdict: verdict.verdict_report.verdict.to_string(),
         checks: failed_checks(ctx, verdict.verdict_report.failed),
         storage: storage_status(ctx),
+        unchecked_interfaces: unchecked_interfaces(ctx, &statuses),
         ..HaReply::default()
     }
+}
+
+/// The shared interfaces of a pair that have no link checks.
+fn unchecked_interfaces(ctx: &NodeView, statuses: &[Arc<GroupStatus>]) -> Vec<String> {
+    let mut unchecked = BTreeSet::new();
+    for status in statuses.iter().filter(|_| ctx.identity.peer().is_some()) {
+        let checked = &status.link_checks.connectivity_by_interface;
+        let shared = status.members.iter().flat_map(|it| &it.device_interfaces);
+        unchecked.extend(shared.copied().filter(|it| !checked.contains_key(it)));
+    }
+    let name = |giid| ctx.interface_name(giid);
+    unchecked.into_iter().map(name).collect()
 }
 
 /// Converts the failed checks into reply rows. A failed quorum check gets the same advice as in `show cluster`.

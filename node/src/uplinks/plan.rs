@@ -13,6 +13,7 @@ use md5::{Digest as _, Md5};
 use types::{Giid, MacAddr, VlanId};
 
 use crate::plan::network_interfaces;
+use crate::plan::virtual_routers::virtual_mac_v6;
 
 /// The type code of a DUID that is based on a UUID (RFC 6355).
 const DUID_TYPE_UUID: [u8; 2] = [0, 4];
@@ -76,12 +77,7 @@ pub(super) fn compile(
         let running = topology.by_giid(giid)?;
         // The data plane has lowered this to what the device can carry.
         let mtu = running.plan.requested_pppoe_mtu.unwrap_or(interface.mtu);
-        let virtual_mac = if interface.pppoe.is_some() {
-            device.virtual_mac_v4()
-        } else {
-            device.virtual_mac_v6()
-        };
-        let mac = virtual_mac.unwrap_or(running.mac);
+        let mac = virtual_mac_v6(device, interface).unwrap_or(running.mac);
         let interface_id = interface_id(cluster_name, giid);
         let ipv6_settings = |client: &Ipv6Client| ipv6_client::Settings {
             mac,

@@ -4,7 +4,7 @@
 //! and reports one that replies to its peer. A node is isolated if it gets no reply from its peer's host, nor from any
 //! other.
 //!
-//! A PPPoE provider must see only the shared MAC address. There, only the active node sends hellos and probes, and the
+//! A provider must see only the shared MAC address. On its line, only the active node sends hellos and probes, and the
 //! standby replies to each hello. If the active node gets no reply to either, its peer tests the line in the active role.
 //!
 //! All timeouts count ticks, so a stall of this node does not look like silence on a link.
@@ -37,13 +37,32 @@ const MAX_REPORTED_HOSTS_PER_DEVICE: usize = 16;
 /// device on which no hello passes and no host is known.
 const TEST_SWITCHOVER_DELAY_TICKS: u32 = 25;
 const TEST_SWITCHOVER_DURATION_TICKS: u32 = 150;
-/// The same two times for a PPPoE line. The role must move before the client gives its session up.
-const PPPOE_TEST_SWITCHOVER_DELAY_TICKS: u32 = 5;
-const PPPOE_TEST_SWITCHOVER_DURATION_TICKS: u32 = 50;
+/// The same two times for a provider's line. The role must move before a PPPoE client gives its session up.
+const LINE_TEST_SWITCHOVER_DELAY_TICKS: u32 = 5;
+const LINE_TEST_SWITCHOVER_DURATION_TICKS: u32 = 50;
 /// Stands for the access concentrator of a PPPoE line in the lists of hosts.
 const CONCENTRATOR: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 /// The maximum number of times that the duration of a test switchover doubles. It doubles with every second repetition.
 const MAX_TEST_SWITCHOVER_BACKOFF_STEPS: u32 = 5;
+
+/// Who may send on a network, and how it is probed.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum NetworkKind {
+    /// Both nodes send from their own MAC addresses.
+    #[default]
+    Ordinary,
+    /// A provider's line with ARP and Neighbor Discovery.
+    EthernetLine,
+    /// A provider's line with PPPoE.
+    PppoeLine,
+}
+
+impl NetworkKind {
+    /// Whether only the active node sends hellos and probes, from the shared MAC address.
+    pub const fn is_line(self) -> bool {
+        !matches!(self, Self::Ordinary)
+    }
+}
 
 /// A hello or host probe that the link check requests to be sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -106,16 +125,16 @@ impl DeviceCheck {
     pub fn configure<'a>(
         &mut self,
         networks: impl Iterator<Item = (Giid, &'a [IpAddr])>,
-        is_pppoe: impl Fn(Giid) -> bool,
+        kind: impl Fn(Giid) -> NetworkKind,
         is_startup: bool,
     ) {
         let mut before = std::mem::take(&mut self.networks);
         for (interface, hosts) in networks {
             let mut network = before
                 .remove(&interface)
-                .filter(|it| it.is_pppoe == is_pppoe(interface))
-                .unwrap_or_else(|| NetworkConnectivityCheck::new(is_pppoe(interface), is_startup));
-            network.set_hosts(if network.is_pppoe {
+                .filter(|it| it.kind == kind(interface))
+                .unwrap_or_else(|| NetworkConnectivityCheck::new(kind(interface), is_startup));
+            network.set_hosts(if network.kind == NetworkKind::PppoeLine {
                 &[CONCENTRATOR]
             } else {
                 hosts
@@ -140,9 +159,9 @@ impl DeviceCheck {
         })
     }
 
-    /// Handles the active node's hello on a PPPoE line, and returns the standby's reply. The switches have just learned
+    /// Handles the active node's hello on a provider's line, and returns the standby's reply. The switches have just learned
     /// `shared_mac` from the hello, so they do not flood the reply to the provider.
-    pub fn on_pppoe_hello(
+    pub fn on_line_hello(
         &mut self,
         interface: Giid,
         shared_mac: MacAddr,
@@ -166,7 +185,8 @@ impl DeviceCheck {
 
     /// Handles the reply of `host` to this node's probe.
     pub fn on_probe_reply(&mut self, host: IpAddr) {
-        for network in self.networks.values_mut().filter(|it| !it.is_pppoe) {
+        let networks = self.networks.values_mut();
+        for network in networks.filter(|it| it.kind != NetworkKind::PppoeLine) {
             network.on_probe_reply(host);
         }
     }
@@ -187,8 +207,8 @@ impl DeviceCheck {
             let receives_peer_hellos = network.receives_peer_hellos();
             let dst = self.peer.map_or(MacAddr::BROADCAST, |(mac, _)| mac);
             let period = period.max(network.hello_interval_ticks());
-            let may_send =
-                !network.is_pppoe || (inputs.is_active && inputs.peer_reachable_hosts.is_some());
+            let may_send = !network.kind.is_line()
+                || (inputs.is_active && inputs.peer_reachable_hosts.is_some());
             if inputs.has_carrier
                 && may_send
                 && self.ticks.wrapping_add(turn).is_multiple_of(period)
@@ -206,15 +226,13 @@ impl DeviceCheck {
             networks.filter_map(|it| Some((it.1.probe_urgency_and_ticks_waited(may_search)?, it)));
         if let Some((_, (&interface, network))) = due.max_by_key(|(priority, _)| *priority) {
             let hosts = network.next_probe_targets().into_iter();
-            if network.is_pppoe {
+            match network.kind {
                 // A standby sends no probe, and so counts a miss.
-                frames.extend(
-                    inputs
-                        .is_active
-                        .then_some(LinkCheckFrame::PppoeEcho(interface)),
-                );
-            } else {
-                frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
+                NetworkKind::EthernetLine | NetworkKind::PppoeLine if !inputs.is_active => {}
+                NetworkKind::PppoeLine => frames.push(LinkCheckFrame::PppoeEcho(interface)),
+                NetworkKind::Ordinary | NetworkKind::EthernetLine => {
+                    frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
+                }
             }
         }
         self.advance_test_switchover(inputs);
@@ -225,11 +243,11 @@ impl DeviceCheck {
         let has_silent_line = self
             .networks
             .values()
-            .any(|it| it.is_pppoe && it.state() == Connectivity::Silent);
+            .any(|it| it.kind.is_line() && it.state() == Connectivity::Silent);
         let (delay, duration) = if has_silent_line {
             (
-                PPPOE_TEST_SWITCHOVER_DELAY_TICKS,
-                PPPOE_TEST_SWITCHOVER_DURATION_TICKS,
+                LINE_TEST_SWITCHOVER_DELAY_TICKS,
+                LINE_TEST_SWITCHOVER_DURATION_TICKS,
             )
         } else {
             (TEST_SWITCHOVER_DELAY_TICKS, TEST_SWITCHOVER_DURATION_TICKS)
@@ -310,7 +328,7 @@ impl DeviceCheck {
     }
 
     /// Whether the peer should get the active role to test this device, because only an active node obtains a DHCP
-    /// lease, learns hosts and sends to a PPPoE provider.
+    /// lease, learns hosts and sends to a provider.
     pub fn is_test_switchover_due(&self) -> bool {
         self.trial == LinkTestSwitchoverState::DueIn(0)
     }

@@ -60,5 +60,19 @@ impl Driver {
         for (_, device, up) in changed {
             self.emit_event(Event::LinkState { device, up });
         }
+        self.announce_on_moved_devices(now);
+    }
+
+    /// The kernel announces only its own addresses when a device moves to another switch port.
+    fn announce_on_moved_devices(&mut self, now: Instant) {
+        let moved = std::mem::take(&mut self.monitor.moved_devices);
+        if self.is_advertising() {
+            for member in self.members.iter_mut().filter(|it| it.link_up) {
+                let device = member.plan.resolved_device;
+                if device.is_some_and(|it| moved.contains(&it.index)) {
+                    member.announcer.start(now);
+                }
+            }
+        }
     }
 }

@@ -42,7 +42,7 @@ impl Driver {
         let own = is_active.then(|| self.group.state_for_heartbeat(false, now).boot);
         let is_realtime = matches!(self.scheduling, ThreadScheduling::Fifo(_));
         let mut has_replied = false;
-        // The virtual routers of a device receive the same frames, and the first one answers the tests among them.
+        // The virtual routers of a device receive the same frames, and the first one handles the hellos among them.
         let mut last_device = None;
         let (mut with_hello, mut line_probes) = (Vec::new(), Vec::new());
         for member in &mut self.members {
@@ -52,8 +52,7 @@ impl Driver {
             let other = |frame: &[u8]| {
                 line_probes
                     .extend(line_probe::enclosed_probe(frame).map(|it| (member.id, it.to_vec())));
-                let hello = self.link_checks.parse_hello(frame);
-                hellos.extend(hello.map(|it| (it, frame.len())));
+                hellos.extend(self.link_checks.parse_hello(frame));
             };
             let (plan, asked, buffer) = (&member.plan, self.watch.peer_boot, &mut self.buffer);
             has_replied |=
@@ -61,12 +60,8 @@ impl Driver {
                     .liveness_prober
                     .receive(plan, own, asked, is_realtime, buffer, other);
             with_hello.extend(hellos.first().map(|_| member.id));
-            for (hello, length) in hellos {
-                if hello.1.test.is_none() {
-                    self.link_checks.on_hello(member, is_active, hello);
-                } else if is_first_of_device {
-                    self.link_checks.on_test(member, &hello, length);
-                }
+            for hello in hellos.into_iter().filter(|_| is_first_of_device) {
+                self.link_checks.on_hello(member, is_active, hello);
             }
         }
         for (member, frame) in line_probes {

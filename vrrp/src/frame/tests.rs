@@ -139,7 +139,7 @@ fn an_ipv4_announcement_is_a_broadcast_gratuitous_arp() {
         &["192.0.2.1", "192.0.2.2"],
         ChecksumForm::Message,
     );
-    four.write_announcement(four.addresses.virtual_addresses()[1], &mut frame);
+    write_announcement(four.mac, four.addresses.virtual_addresses()[1], &mut frame);
     let (header, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(header.dst, MacAddr::BROADCAST);
     assert!(arp::Packet::parse(packet).unwrap().is_gratuitous());
@@ -153,12 +153,16 @@ fn adverts_and_announcements_are_sent_from_the_virtual_mac() {
         ipv6_codec("fe80::11", &["2001:db8::1"]),
     ] {
         let (source, _) = ethernet::Header::parse(&advert_frame(&framer)).unwrap();
-        framer.write_announcement(framer.addresses.virtual_addresses()[0], &mut frame);
+        write_announcement(
+            framer.mac,
+            framer.addresses.virtual_addresses()[0],
+            &mut frame,
+        );
         let (announced, _) = ethernet::Header::parse(&frame).unwrap();
         assert_eq!([source.src, announced.src], [VIRTUAL_MAC; 2]);
     }
     let four = ipv4_codec("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
-    four.write_announcement(four.addresses.virtual_addresses()[0], &mut frame);
+    write_announcement(four.mac, four.addresses.virtual_addresses()[0], &mut frame);
     let (_, packet) = ethernet::Header::parse(&frame).unwrap();
     assert_eq!(arp::Packet::parse(packet).unwrap().sender.mac, VIRTUAL_MAC);
 }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use types::{Giid, MacAddr};
-use vrrp_machine::Family;
 use vrrp_machine::frame_tests::FrameKind;
-use vrrp_machine::link_check::{Connectivity, DeviceCheck};
+use vrrp_machine::link_check::{Connectivity, DeviceCheck, NetworkKind};
 use wire::ethernet;
 use wire::link_hello::{Hello, Test};
 
-use super::LinkChecks;
+use super::{LinkChecks, ReceivedHello, source_mac};
 use crate::member::Member;
 
 impl LinkChecks {
@@ -25,7 +24,7 @@ impl LinkChecks {
             };
             for (interface, kind) in tests.tick(wanted.into_iter()) {
                 // An error counts as a lost frame.
-                let _lost = self.send_test(member, routers, interface, kind);
+                let _lost = self.send_test(member, routers, is_active, (interface, kind));
             }
         }
     }
@@ -56,12 +55,14 @@ impl LinkChecks {
             let Some(network) = self.network(member, interface) else {
                 continue;
             };
-            // On a PPPoE line, the ordinary hellos test the shared MAC address, and the standby only replies.
+            // On a provider's line, the ordinary hellos test the shared MAC address, and the standby only replies.
+            let is_line = network.kind.is_line();
             let applies = |kind: &FrameKind| match *kind {
-                FrameKind::Large => is_active || !network.is_pppoe,
-                FrameKind::Broadcast => !network.is_pppoe,
+                _ if is_line && !is_active => false,
+                FrameKind::Large => true,
+                FrameKind::Broadcast => network.kind != NetworkKind::PppoeLine,
                 FrameKind::VirtualMac(family) => {
-                    !network.is_pppoe && virtual_macs.contains(&(network.vlan.0, family))
+                    !is_line && virtual_macs.contains(&(network.vlan.0, family))
                 }
             };
             let kinds = FrameKind::ALL.into_iter().filter(applies);
@@ -74,8 +75,8 @@ impl LinkChecks {
         &self,
         member: &Member,
         routers: &[Member],
-        interface: Giid,
-        kind: FrameKind,
+        is_active: bool,
+        (interface, kind): (Giid, FrameKind),
     ) -> Option<()> {
         let network = self.network(member, interface)?;
         let virtual_mac = |family| {
@@ -87,11 +88,10 @@ impl LinkChecks {
         };
         let (peer, own) = (
             self.devices.get(member.device())?.peer_mac()?,
-            member.plan.device_mac(),
+            source_mac(member, network, is_active),
         );
         let full_size = ethernet::HEADER_LEN + usize::from(network.mtu);
         let (macs, length) = match kind {
-            FrameKind::Large if network.is_pppoe => ((peer, virtual_mac(Family::V4)?), full_size),
             FrameKind::Large => ((peer, own), full_size),
             FrameKind::Broadcast => ((MacAddr::BROADCAST, own), 0),
             FrameKind::VirtualMac(family) => ((peer, virtual_mac(family)?), 0),
@@ -103,21 +103,20 @@ impl LinkChecks {
         self.send_test_hello(member, macs, (interface, test), length)
     }
 
-    /// Handles the peer's test or reply, which arrived in a frame of `length` bytes from `src`.
-    pub(crate) fn on_test(
-        &mut self,
-        member: &Member,
-        (src, hello): &(MacAddr, Hello),
-        length: usize,
-    ) {
-        let Some(test) = hello.test else { return };
+    /// Handles the peer's test or reply.
+    pub(super) fn on_test(&mut self, member: &Member, is_active: bool, received: &ReceivedHello) {
+        let hello = &received.hello;
+        let Some((test, network)) = hello.test.zip(self.network(member, hello.interface)) else {
+            return;
+        };
         if !test.is_reply {
             let reply = Test {
                 is_reply: true,
                 ..test
             };
-            let macs = (*src, member.plan.device_mac());
-            let _lost = self.send_test_hello(member, macs, (hello.interface, reply), length);
+            let macs = (received.src, source_mac(member, network, is_active));
+            let _lost =
+                self.send_test_hello(member, macs, (hello.interface, reply), received.length);
         } else if let Some(tests) = self.frame_tests.get_mut(member.device())
             && let Some(kind) = FrameKind::ALL.into_iter().find(|it| it.code() == test.kind)
         {

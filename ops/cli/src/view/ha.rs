@@ -65,6 +65,13 @@ fn ha_health_text(reply: &HaReply) -> String {
             let _infallible = writeln!(text, "    for the quorum: {}", quorum.next_step);
         }
     }
+    if !reply.unchecked_interfaces.is_empty() {
+        let names = reply.unchecked_interfaces.join(", ");
+        let _infallible = writeln!(
+            text,
+            "The standby's port is unchecked, apart from its carrier, on {names}"
+        );
+    }
     text.push('\n');
     text
 }

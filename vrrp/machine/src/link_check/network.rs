@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::Giid;
 
-use super::TickInputs;
+use super::{NetworkKind, TickInputs};
 
 /// The ticks between two probes of a host that replies, and between two hellos to a peer that has long been silent.
 const SLOW_PROBE_AND_HELLO_PERIOD_TICKS: u32 = 5;
@@ -60,7 +60,7 @@ impl Connectivity {
 
 #[derive(Debug, Default)]
 pub(super) struct NetworkConnectivityCheck {
-    pub(super) is_pppoe: bool,
+    pub(super) kind: NetworkKind,
     hosts: Vec<IpAddr>,
     /// The host that last replied to a probe of either node. It is probed first.
     preferred_host: Option<IpAddr>,
@@ -87,11 +87,11 @@ struct HostProbeState {
 }
 
 impl NetworkConnectivityCheck {
-    pub(super) fn new(is_pppoe: bool, is_startup: bool) -> Self {
+    pub(super) fn new(kind: NetworkKind, is_startup: bool) -> Self {
         Self {
-            is_pppoe,
-            // On a PPPoE line, hellos start only when the active node knows of its peer.
-            grace_ticks: if is_startup && !is_pppoe {
+            kind,
+            // On a provider's line, hellos start only when the active node knows of its peer.
+            grace_ticks: if is_startup && !kind.is_line() {
                 0
             } else {
                 NEW_NETWORK_GRACE_TICKS
@@ -167,8 +167,8 @@ impl NetworkConnectivityCheck {
         }
         // A node without a peer uses every link that has a carrier.
         probing.is_isolated &= inputs.peer_reachable_hosts.is_some();
-        // A standby cannot probe a PPPoE line, so its isolation lasts only while its peer reaches the provider.
-        probing.is_isolated &= !self.is_pppoe || probing.peer_host.is_some();
+        // A standby cannot probe a provider's line, so its isolation lasts only while its peer reaches the provider.
+        probing.is_isolated &= !self.kind.is_line() || probing.peer_host.is_some();
     }
 
     pub(super) const fn receives_peer_hellos(&self) -> bool {
@@ -176,12 +176,12 @@ impl NetworkConnectivityCheck {
     }
 
     /// The ticks between two hellos. Hellos to an absent peer are flooded, so they are sent less often, except
-    /// on a PPPoE line, where the standby depends on them.
+    /// on a provider's line, where the standby depends on them.
     pub(super) fn hello_interval_ticks(&self) -> u32 {
         let probing = self.probing.as_ref();
         let is_absent = self.hello_age_ticks.is_none()
             && probing.is_some_and(|it| it.age_ticks > TICKS_UNTIL_REPORTED_SILENT);
-        if is_absent && !self.is_pppoe {
+        if is_absent && !self.kind.is_line() {
             SLOW_PROBE_AND_HELLO_PERIOD_TICKS
         } else {
             1

@@ -13,20 +13,20 @@ struct SimulatedPair {
     was_isolated: [bool; 2],
     trials: usize,
     has_address: bool,
-    is_pppoe: bool,
+    kind: NetworkKind,
 }
 
 impl SimulatedPair {
     fn new(vlans: u8, hosts: &[u8]) -> Self {
-        Self::start(vlans, hosts, false)
+        Self::start(vlans, hosts, NetworkKind::Ordinary)
     }
 
-    /// A pair on one PPPoE line, whose provider is station 2.
-    fn on_pppoe_line() -> Self {
-        Self::start(1, &[], true)
+    /// A pair on each kind of line, whose provider is station 2.
+    fn on_each_line() -> [Self; 2] {
+        [NetworkKind::EthernetLine, NetworkKind::PppoeLine].map(|it| Self::start(1, &[2], it))
     }
 
-    fn start(vlans: u8, hosts: &[u8], is_pppoe: bool) -> Self {
+    fn start(vlans: u8, hosts: &[u8], kind: NetworkKind) -> Self {
         let lists: Vec<Vec<IpAddr>> = (0..vlans)
             .map(|vlan| hosts.iter().map(|it| [198, 18, vlan, *it].into()).collect())
             .collect();
@@ -34,7 +34,7 @@ impl SimulatedPair {
         for node in &mut nodes {
             node.configure(
                 (0..).map(Giid).zip(lists.iter().map(Vec::as_slice)),
-                |_| is_pppoe,
+                |_| kind,
                 true,
             );
         }
@@ -44,7 +44,7 @@ impl SimulatedPair {
             was_isolated: [false; 2],
             trials: 0,
             has_address: true,
-            is_pppoe,
+            kind,
         };
         pair.run_ticks(30, &|_, _, _| true);
         assert!(
@@ -75,7 +75,7 @@ impl SimulatedPair {
                     .count()
                     <= 2
             );
-            assert!(!self.is_pppoe || node == self.active || frames.is_empty());
+            assert!(!self.kind.is_line() || node == self.active || frames.is_empty());
             for frame in frames {
                 self.deliver(node, frame, passes);
             }
@@ -96,8 +96,8 @@ impl SimulatedPair {
                 receives_peer_hellos,
                 ..
             } if passes(interface.0, from, 1 - from) => {
-                let handle = if self.is_pppoe && from == self.active {
-                    DeviceCheck::on_pppoe_hello
+                let handle = if self.kind.is_line() && from == self.active {
+                    DeviceCheck::on_line_hello
                 } else {
                     DeviceCheck::on_hello
                 };
@@ -209,7 +209,11 @@ fn silent_device_without_hosts_to_probe_causes_one_test_switchover_per_node() {
 fn a_standby_that_knows_no_host_probes_those_of_its_peer() {
     let mut pair = SimulatedPair::new(1, &[]);
     let hosts = [10, 11, 12, 13, 14, 15, 2].map(|it| IpAddr::from([198, 18, 0, it]));
-    pair.nodes[0].configure([(Giid(0), &hosts[..])].into_iter(), |_| false, false);
+    pair.nodes[0].configure(
+        [(Giid(0), &hosts[..])].into_iter(),
+        |_| NetworkKind::Ordinary,
+        false,
+    );
     assert_eq!(
         pair.run_ticks(20, &|_, _, to| to != 0),
         [Isolated, HostsReachable]
@@ -244,10 +248,12 @@ fn test_switchovers_repeat_at_growing_intervals_without_a_dhcp_lease() {
 }
 
 #[test]
-fn dead_port_on_a_pppoe_line_isolates_its_node_and_leaves_the_other_active() {
+fn dead_port_on_a_providers_line_isolates_its_node_and_leaves_the_other_active() {
     for dead in [0, 1] {
-        for (sends, receives) in [(false, false), (true, false), (false, true)] {
-            let mut pair = SimulatedPair::on_pppoe_line();
+        let faults = [(false, false), (true, false), (false, true)].into_iter();
+        for (mut pair, (sends, receives)) in
+            faults.flat_map(|fault| SimulatedPair::on_each_line().map(|it| (it, fault)))
+        {
             let passes = |_, from, to| (sends || from != dead) && (receives || to != dead);
             for ticks in [30, 300] {
                 pair.run_ticks(ticks, &passes);
@@ -264,18 +270,20 @@ fn dead_port_on_a_pppoe_line_isolates_its_node_and_leaves_the_other_active() {
 }
 
 #[test]
-fn silent_pppoe_provider_causes_no_test_switchover() {
-    let mut pair = SimulatedPair::on_pppoe_line();
-    assert_eq!(pair.run_ticks(300, &|_, _, to| to != 2), [PeerReachable; 2]);
-    assert_eq!(pair.trials, 0);
+fn silent_provider_causes_no_test_switchover() {
+    for mut pair in SimulatedPair::on_each_line() {
+        assert_eq!(pair.run_ticks(300, &|_, _, to| to != 2), [PeerReachable; 2]);
+        assert_eq!(pair.trials, 0);
+    }
 }
 
 #[test]
-fn nodes_take_turns_on_a_dead_pppoe_line_until_one_reaches_the_provider() {
-    let mut pair = SimulatedPair::on_pppoe_line();
-    assert_eq!(pair.run_ticks(3_000, &|_, _, _| false), [Silent; 2]);
-    assert!((10..25).contains(&pair.trials), "{}", pair.trials);
-    let dead = pair.active;
-    pair.run_ticks(1_700, &|_, from, to| from != dead && to != dead);
-    assert!(pair.active != dead && pair.nodes[dead].counts_as_link_down());
+fn nodes_take_turns_on_a_dead_line_until_one_reaches_the_provider() {
+    for mut pair in SimulatedPair::on_each_line() {
+        assert_eq!(pair.run_ticks(3_000, &|_, _, _| false), [Silent; 2]);
+        assert!((10..25).contains(&pair.trials), "{}", pair.trials);
+        let dead = pair.active;
+        pair.run_ticks(1_700, &|_, from, to| from != dead && to != dead);
+        assert!(pair.active != dead && pair.nodes[dead].counts_as_link_down());
+    }
 }
