@@ -13,6 +13,9 @@ HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target"))
 CACHE = Path(os.environ.get("TANDEM_GUEST_CACHE", TARGET / "tmp/guest")).resolve()
+ROOT = CACHE / "root"
+LIBRARIES = ROOT / "usr/lib/x86_64-linux-gnu"
+ENVIRONMENT = os.environ | {"QEMU_MODULE_DIR": str(LIBRARIES / "qemu")}
 KERNELS = ("6.1", "6.12")
 TIMEOUT_S = 600
 # Without the clock arguments the kernel may select the HPET, which is slow to emulate.
@@ -32,6 +35,8 @@ class Card:
 
     name: str
     model: str
+    # Beyond this many bytes in the host's queues, a virtio card stops sending. Zero means no limit.
+    send_buffer_bytes: int = 0
 
 
 class Guest:
@@ -70,6 +75,16 @@ def mac_address(index: int) -> str:
     return f"52:54:00:00:00:{index + 1:02x}"
 
 
+def program() -> list[str | Path]:
+    """qemu comes from the guest's file system, so that it cannot conflict with the host's packages."""
+    return [LIBRARIES / "ld-linux-x86-64.so.2", "--library-path", LIBRARIES, ROOT / "usr/bin/qemu-system-x86_64"]
+
+
+def emulates(model: str) -> bool:
+    devices = subprocess.check_output([*program(), "-device", "help"], env=ENVIRONMENT, text=True)
+    return f'name "{model}",' in devices
+
+
 @contextmanager
 def boot(
     kernel: str, share: Path, cards: Sequence[Card] = (), *, systemd: bool, options: Sequence[str] = ()
@@ -78,13 +93,10 @@ def boot(
     shutil.copy(HERE / "agent", share)
     (share / "console.log").touch()
     port, qemu_port = socket.socketpair()
-    # qemu comes from the guest's file system, so that it cannot conflict with the host's packages.
-    root = CACHE / "root"
-    libraries = root / "usr/lib/x86_64-linux-gnu"
     init = "/lib/systemd/systemd --unit=agent.service" if systemd else "/mnt/agent"
     command: list[str | Path] = [
-        *(libraries / "ld-linux-x86-64.so.2", "--library-path", libraries, root / "usr/bin/qemu-system-x86_64"),
-        *("-L", root / "usr/share/qemu", "-L", root / "usr/share/seabios"),
+        *program(),
+        *("-L", ROOT / "usr/share/qemu", "-L", ROOT / "usr/share/seabios"),
         *("-accel", "tcg", "-M", "q35", "-cpu", "qemu64", "-m", "2048"),
         *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"),
         *("-kernel", CACHE / f"vmlinuz-{kernel}", "-initrd", CACHE / f"initramfs-{kernel}"),
@@ -96,10 +108,15 @@ def boot(
         *options,
     ]
     for index, card in enumerate(cards):
-        command += ["-netdev", f"tap,id={card.name},ifname={card.name},script=no,downscript=no,vhost=off"]
-        command += ["-device", f"{card.model},netdev={card.name},romfile=,mac={mac_address(index)}"]
-    environment = os.environ | {"QEMU_MODULE_DIR": str(libraries / "qemu")}
-    with port, subprocess.Popen(command, env=environment, pass_fds=[qemu_port.fileno()]) as qemu:
+        tap = f"tap,id={card.name},ifname={card.name},script=no,downscript=no,vhost=off,sndbuf={card.send_buffer_bytes}"
+        command += ["-netdev", tap]
+        device = f"{card.model},netdev={card.name},romfile=,mac={mac_address(index)}"
+        if card.model == "igb":
+            # On a shared bus, its virtual functions would take the slots of other cards.
+            command += ["-device", f"pcie-root-port,id=port{index},chassis={index + 1}"]
+            device += f",bus=port{index}"
+        command += ["-device", device]
+    with port, subprocess.Popen(command, env=ENVIRONMENT, pass_fds=[qemu_port.fileno()]) as qemu:
         qemu_port.close()
         try:
             guest = Guest(share, port)
@@ -111,7 +128,7 @@ def boot(
 
 
 def name_devices(guest: Guest, cards: Sequence[Card]) -> None:
-    links = guest.shell("modprobe --all virtio_net e1000e; ip -brief link").splitlines()
+    links = guest.shell("modprobe --all virtio_net e1000e igb vmxnet3; ip -brief link").splitlines()
     names = {mac: name for name, _, mac, *_ in map(str.split, links)}
     renames = "".join(f"link set {names[mac_address(index)]} name {card.name}\n" for index, card in enumerate(cards))
     guest.shell(f"ip -batch - <<EOF\n{renames}EOF")

@@ -108,8 +108,9 @@ def guest_setup() -> str:
     return "\n".join(["ip -batch - <<EOF", *commands, "EOF"])
 
 
-def configuration() -> str:
-    lines = ["name guest", "tenant lan name lan", "service ipv6 source-nat disabled"]
+def service_lines() -> list[str]:
+    """Lets the tenant `lan` reach everything, with source NAT only for IPv4."""
+    lines = ["service ipv6 source-nat disabled"]
     for service, prefix in (("ipv4", "0.0.0.0/0"), ("ipv6", "::/0")):
         lines += [
             f"service {service} address {prefix}",
@@ -117,6 +118,11 @@ def configuration() -> str:
             f"router pair service-route {service} service-name {service}",
             f"router pair service-route {service} use-learned-routes true",
         ]
+    return lines
+
+
+def configuration() -> str:
+    lines = ["name guest", "tenant lan name lan", *service_lines()]
     for subnet in SUBNETS:
         lines += interface_lines(subnet, "a", 2) + interface_lines(subnet, "b", 3)
     return "".join(f"config authority {line}\n" for line in dict.fromkeys(lines))

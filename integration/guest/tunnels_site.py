@@ -68,15 +68,10 @@ class Site:
         for remote in self.remotes:
             remote.start(self.guest, self.keys)
         for name, number in (("a", 1), ("b", 2)):
-            (self.guest.share / f"{name}.toml").write_text(pim_site.node_toml(name, number))
+            install_unit(self.guest, name, number)
             self.guest.shell(f"""
-                ip netns add {name}
                 for link in ha {WAN.device} {LAN.device}; do ip link set {name}-$link netns {name} name $link up; done
-                ip -n {name} address add 198.18.0.{number}/24 dev ha
-                install -D {name}.toml /etc/tandem/{name}.toml
-                sed -e 's/node.toml/{name}.toml/; s/^StateDirectory=.*/StateDirectory={name}/' \\
-                    -e '/^ExecStart/a NetworkNamespacePath=/run/netns/{name}' \\
-                    /lib/systemd/system/tandem.service >/run/systemd/system/tandem-{name}.service""")
+                ip -n {name} address add 198.18.0.{number}/24 dev ha""")
         self.guest.shell("systemctl start tandem-a tandem-b")
         self.wait_until_ready()
 
@@ -97,6 +92,17 @@ class Site:
             state = node.shell("for subject in ha tunnels drops; do tandem show $subject 2>&1 || true; done")
             state += in_tunnel_namespaces(node, "ip -s link; ip xfrm state list nokeys; cat /proc/net/xfrm_stat; wg")
             (self.guest.share / f"{node.name}.log").write_text(state)
+
+
+def install_unit(guest: qemu.Guest, name: str, number: int) -> None:
+    """Creates the network namespace `name`, and the unit `tandem-NAME` that runs a node in it."""
+    (guest.share / f"{name}.toml").write_text(pim_site.node_toml(name, number))
+    guest.shell(f"""
+        ip netns add {name}
+        install -D {name}.toml /etc/tandem/{name}.toml
+        sed -e 's/node.toml/{name}.toml/; s/^StateDirectory=.*/StateDirectory={name}/' \\
+            -e '/^ExecStart/a NetworkNamespacePath=/run/netns/{name}' \\
+            /lib/systemd/system/tandem.service >/run/systemd/system/tandem-{name}.service""")
 
 
 def in_tunnel_namespaces(node: Node, script: str) -> str:
