@@ -25,6 +25,9 @@ const MAX_PENALIZED_VLANS: usize = 8;
 /// The priority penalty that hands the active role to the peer, so that the peer can test a device. It is the smallest
 /// penalty that outweighs any difference between configured priorities.
 const TEST_SWITCHOVER_PENALTY: u16 = 254;
+/// After this many ticks on a silent line, that penalty rises by one. An operator's switchover accepts the penalties of its first
+/// ten seconds, but must not keep the role on a node that cannot reach the provider.
+const TICKS_UNTIL_SILENT_LINE_IS_NEW_LOSS: u32 = 60;
 
 /// The networks that the link checks test, and the peer's results from its status message.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -92,6 +95,8 @@ pub(crate) struct LinkChecks {
     frame_tests: BTreeMap<String, FrameTests>,
     /// The hosts that reply to the peer's probes, from its last hello.
     peer_reachable_hosts: Vec<(Giid, IpAddr)>,
+    /// For how many ticks this node has been active on a silent line.
+    silent_line_ticks: u32,
     pub(crate) next_tick_at: Instant,
     pub(crate) status: Arc<LinkCheckStatus>,
     pub(crate) priority_penalty: u16,
@@ -107,6 +112,7 @@ impl LinkChecks {
             devices: BTreeMap::new(),
             frame_tests: BTreeMap::new(),
             peer_reachable_hosts: Vec::new(),
+            silent_line_ticks: 0,
             next_tick_at: Instant::START,
             status: Arc::default(),
             priority_penalty: 0,
@@ -273,10 +279,13 @@ impl LinkChecks {
         let states: BTreeMap<_, _> = devices().flat_map(DeviceCheck::states).collect();
         let networks = self.plan.devices.values().flatten();
         let silent_lines = networks.filter(|(id, it)| {
-            is_active
-                && it.kind == NetworkKind::EthernetLine
-                && states.get(id) == Some(&Connectivity::Silent)
+            is_active && it.kind.is_line() && states.get(id) == Some(&Connectivity::Silent)
         });
+        self.silent_line_ticks = match silent_lines.clone().next() {
+            Some(_) => self.silent_line_ticks.saturating_add(1),
+            None => 0,
+        };
+        let silent_lines = silent_lines.filter(|(_, it)| it.kind == NetworkKind::EthernetLine);
         self.status = Arc::new(LinkCheckStatus {
             silent_lines: silent_lines.map(|(id, _)| *id).collect(),
             connectivity_by_interface: states,
@@ -296,7 +305,10 @@ impl LinkChecks {
             .take(MAX_PENALIZED_VLANS)
             .map(|_| PENALTY_PER_ISOLATED_VLAN);
         self.priority_penalty = match penalties.sum() {
-            0 if devices().any(DeviceCheck::is_test_switchover_due) => TEST_SWITCHOVER_PENALTY,
+            0 if devices().any(DeviceCheck::is_test_switchover_due) => {
+                let is_new_loss = self.silent_line_ticks > TICKS_UNTIL_SILENT_LINE_IS_NEW_LOSS;
+                TEST_SWITCHOVER_PENALTY + u16::from(is_new_loss)
+            }
             0 => 0,
             sum => BASE_ISOLATION_PENALTY + sum,
         };
