@@ -110,12 +110,13 @@ async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     assert!(node.devices.wire("fake-lan").send_to_port(request));
     // The interface has no utility address, so the active node sends the ARP request from the virtual address.
     let asked = node.next_frame("fake-wan").await;
-    let expected = arp_frame(
+    let mut expected = arp_frame(
         1,
         MacAddr::BROADCAST,
         (WAN_VIRTUAL_MAC, SOURCE_NAT_IP),
         (MacAddr::ZERO, SERVER),
     );
+    wire::sender_mark::write(&mut expected, crate::support::WAN_DEVICE_MAC);
     assert_eq!(asked, expected);
 
     let reply = arp_frame(

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::partition::LanOrWan::{Lan, Wan};
 use integration::sockets::{connect_tcp, connect_udp, frame_sender};
 use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
@@ -194,11 +195,19 @@ fn own_announcement_through_the_peers_link_is_not_an_address_conflict(
 
     // Whether an announcement follows the repair is a race, so the switch sends that frame on the dead port. The claim
     // of another host follows it, and shows when the node has handled both.
+    let devices = pair
+        .host(Member::Node(active))
+        .run(pnet_datalink::interfaces)?;
+    let device = devices.iter().find(|it| it.name == "lan0");
+    let mac = device
+        .and_then(|it| it.mac)
+        .context("the device's address")?;
+    let mut own = gratuitous_arp_for_gateway(GATEWAY_MAC);
+    wire::sender_mark::write(&mut own, types::MacAddr(mac.octets()));
     let mut sender = frame_sender(network.switch.host(), lan_port.name())?;
     let ha = wait::until("the other host's claim to be reported", || {
-        for mac in [GATEWAY_MAC, CONFLICTING_MAC] {
-            let frame = gratuitous_arp_for_gateway(mac);
-            sender.send_to(&frame, None).context("the link is open")??;
+        for frame in [&own, &gratuitous_arp_for_gateway(CONFLICTING_MAC)] {
+            sender.send_to(frame, None).context("the link is open")??;
         }
         let ha = pair.show(active, "ha")?.to_string();
         ensure!(ha.contains("02:00:00:00:66:66"), "{ha}");

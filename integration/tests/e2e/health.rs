@@ -121,6 +121,8 @@ fn dead_port_without_link_checks_causes_no_failover(sandbox: &Sandbox) -> Result
         LinkFault::SilentDrop,
     )?;
     pair.expect_no_failover(active, Duration::from_secs(5))?;
+    pair.run_cli(active, &["show", "ha"])?
+        .expect_success("unchecked, apart from its carrier, on wan\n")?;
     pair.network.cut(
         active,
         &pair.network.node(active).lan,

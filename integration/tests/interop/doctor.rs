@@ -18,6 +18,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied),
     case!(each_host_fault_is_reported_with_a_fix),
     case!(a_running_pair_reports_a_blocked_virtual_mac),
+    case!(a_running_pair_reports_a_filter_of_source_addresses).mark_as_slow(),
 ];
 
 /// Shell code run before each fault script in a new mount namespace. It hides the machine's own services and network
@@ -47,9 +48,9 @@ const FAULT_SCRIPTS_AND_FINDINGS: &[(&str, &str)] = &[
     ("mock ethtool 'echo driver: mlx5_core; echo Combined: 0'", "warning drivers lan0 (mlx5_core) has 0 queues"),
     ("mock ethtool 'echo large-receive-offload: on [fixed]'", "warning offloads lan0 always uses LRO"),
     (
-        "ip link add br0 type bridge; ip link add port0 master br0 type veth; options='--device br0'
-         mock ethtool 'echo driver: i40e; echo disable-source-pruning: off'",
-        "error drivers port0 (i40e) drops",
+        r#"mock ip "case \$1 in -details) echo bond mode balance-alb;; *) exec $(command -v ip) \"\$@\";; esac"; hash -r
+         mock ethtool 'echo driver: bonding'"#,
+        "warning drivers lan0 is a bond in mode balance-alb",
     ),
     ("mock nmcli 'echo GENERAL.STATE:100'", "warning network-managers NetworkManager"),
     (
@@ -202,5 +203,17 @@ fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()>
     ]);
     ensure!(pair.network.switch.host().spawn(block)?.wait()?.success());
     ensure!(!expect("error virtual-mac")?.is_empty());
+    Ok(())
+}
+
+fn a_running_pair_reports_a_filter_of_source_addresses(sandbox: &Sandbox) -> Result<()> {
+    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let rules = "nft add table bridge host; add chain bridge host in { type filter hook prerouting priority 0; }; \
+                 add rule bridge host in ether saddr 00:00:5e:00:01:14 drop";
+    crate::gateway::run_on_host(pair.network.switch.host(), rules)?;
+    let fix = wait::until("the finding", || {
+        suggested_fix(&doctor_report(&pair, "")?, "error virtual-mac").map(Some)
+    })?;
+    ensure!(fix.contains("macfilter"), "{fix}");
     Ok(())
 }

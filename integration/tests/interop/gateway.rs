@@ -1,6 +1,7 @@
 //! The ordinary traffic of a site, between Linux hosts.
 
 pub(crate) mod capacity;
+pub(crate) mod cards;
 pub(crate) mod diagnostics;
 pub(crate) mod differential;
 pub(crate) mod fast_path;

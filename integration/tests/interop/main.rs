@@ -106,6 +106,7 @@ const SUITES: &[Suite] = &[
     ("svr_peers", svr_peers::CASES),
     ("peer_fallback", peer_fallback::CASES),
     ("peers", peers::CASES),
+    ("cards", gateway::cards::CASES),
     ("differential", gateway::differential::CASES),
     ("firewall", firewall::CASES),
     ("imports", imports::CASES),
