@@ -11,7 +11,7 @@
 /* The node does not run this while it moves flows to a larger table. */
 static __always_inline void take(void *tables, struct recall *request)
 {
-	void *flows = element(tables, CURRENT);
+	void *flows = element(tables, CURRENT + part_of(&request->key));
 	struct flow *flow = flows ? bpf_map_lookup_elem(flows, &request->key) : NULL;
 
 	if (!flow)

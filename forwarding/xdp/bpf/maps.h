@@ -17,13 +17,17 @@
 		__uint(value_size, value_bytes);                \
 	} name SEC(".maps")
 
-/* Holds the hash table of one address family, and its predecessor while the node moves flows to a larger one. */
+/*
+ * Holds the hash table of each part of one address family's flows, and its predecessor while the node moves flows to larger
+ * ones. Parts can share a table.
+ */
+#define PART_BITS 4
 #define CURRENT 0
-#define PREVIOUS 1
+#define PREVIOUS (1 << PART_BITS)
 #define FLOW_TABLES(name, key_bytes, value_bytes)               \
 	struct {                                                \
 		__uint(type, BPF_MAP_TYPE_ARRAY_OF_MAPS);       \
-		__uint(max_entries, 2);                         \
+		__uint(max_entries, 2 << PART_BITS);            \
 		__uint(key_size, 4);                            \
 		__uint(value_size, 4);                          \
 		__array(values, struct {                        \
@@ -61,13 +65,22 @@ static __always_inline void *element(void *map, __u32 key)
 	return bpf_map_lookup_elem(map, &key);
 }
 
+/* Mirrors `part_of` in flow_table.rs. */
+static __always_inline __u32 part_of(const struct key *key)
+{
+	__u32 ports;
+
+	__builtin_memcpy(&ports, key->ports, sizeof(ports));
+	return (ports ^ key->addresses[0] ^ key->addresses[1]) * 0x9e3779b1 >> (32 - PART_BITS);
+}
+
 static __always_inline struct flow *find_flow(void *tables, const struct key *key)
 {
-	void *table = element(tables, CURRENT);
+	void *table = element(tables, CURRENT + part_of(key));
 	struct flow *flow = table ? bpf_map_lookup_elem(table, key) : NULL;
 
 	if (likely(flow))
 		return flow;
-	table = element(tables, PREVIOUS);
+	table = element(tables, PREVIOUS + part_of(key));
 	return table ? bpf_map_lookup_elem(table, key) : NULL;
 }

@@ -85,9 +85,11 @@ fn growing_the_maps_keeps_flows_and_counters_and_raises_the_capacity() {
     };
     assert!(put_late(&mut bench).is_err());
 
-    bench.program.flow_writer().grow(1_024).unwrap();
-
-    put_late(&mut bench).unwrap();
+    // The last two tables consist of several maps.
+    for capacity in [1_024, 1 << 18, 1 << 19] {
+        bench.program.flow_writer().grow(capacity).unwrap();
+        put_late(&mut bench).unwrap();
+    }
     assert!(
         samples
             .iter()
