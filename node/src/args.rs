@@ -99,6 +99,9 @@ pub(crate) enum Command {
         /// Where to install them, such as /usr/local/share.
         directory: PathBuf,
     },
+    /// Review the candidate that a node writes to standard input.
+    #[command(name = crate::review::child::COMMAND, hide = true)]
+    ReviewCandidate,
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
     #[command(flatten)]

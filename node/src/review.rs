@@ -3,6 +3,7 @@
 //!
 //! The review depends only on the configurations, so it gives the same result offline and on either node.
 
+pub(crate) mod child;
 mod egress;
 mod hosts;
 mod leases;
@@ -16,8 +17,8 @@ mod tunnels;
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
 use config::{Problem, Valid};
 use forwarding::analysis::{
-    AccessChange, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget, ExpectedDelivery,
-    FlowFormatter, PolicyAnalyzer, PolicyFinding, Reachability,
+    AccessChange, AnalysisInput, Assertion, AssertionResult, ChangeKind, DeliveryTarget,
+    ExpectedDelivery, FlowFormatter, PolicyAnalyzer, PolicyFinding, Reachability,
 };
 use session::policy::transport_key;
 use types::Protocol;
@@ -28,6 +29,10 @@ use sites::AddressPlaceholders;
 
 /// The maximum number of access changes, and of warnings, that a configuration review lists.
 const MAX_LISTED_ITEMS: usize = 40;
+/// The number of access changes of one kind that the review examines. Several can have the same sentence.
+const MAX_EXAMINED_CHANGES: usize = 2 * MAX_LISTED_ITEMS;
+const UNKNOWN_CHANGES: &str =
+    "Access may change in further ways: the policy is too large to compare.";
 
 #[derive(Debug, Default)]
 pub(crate) struct ConfigReview {
@@ -124,19 +129,26 @@ impl NodeConfigReviewer<'_> {
         }
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
         let formatter = FlowFormatter::new(&sites, placeholders.placeholder_descriptions());
-        let (mut analysis, mut review) = (PolicyAnalyzer::default(), ConfigReview::default());
+        let (mut analysis, mut review) = (PolicyAnalyzer::new(&sites), ConfigReview::default());
         let reach = analysis.analyze(&site);
         review.problems = self.check_assertions(&mut analysis, &reach, &formatter);
         // Access matters more than the warnings, so it gets the remaining work first.
         if let Some(old_site) = &old_site {
             let before = analysis.analyze(old_site);
-            let changes = analysis.access_changes(&before, &reach, MAX_LISTED_ITEMS + 1);
+            let changes = analysis.access_changes(&before, &reach, MAX_EXAMINED_CHANGES);
             if !analysis.is_work_limit_reached() {
                 review.access_changes = formatter.describe_changes(&changes);
-                review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
                 let lockouts = self.admin_lockout_warnings(old_site, &changes, &formatter);
                 review.problems.extend(lockouts);
             }
+            let changes = analysis.source_nat_changes(old_site, &site, MAX_EXAMINED_CHANGES);
+            let sentences = if analysis.is_work_limit_reached() {
+                vec![UNKNOWN_CHANGES.to_owned()]
+            } else {
+                formatter.describe_changes(&changes)
+            };
+            review.access_changes.extend(sentences);
+            review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
         }
         let findings = analysis.findings(&reach);
         if !analysis.is_work_limit_reached() {
@@ -145,14 +157,6 @@ impl NodeConfigReviewer<'_> {
                 .filter(|it| self.holds_for_all_nodes_and_sets(it, &site));
             let warnings = certain.map(|it| messages::finding_problem(it, &self.router.name));
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
-        }
-        if let Some(old_site) = &old_site {
-            let changes = analysis.source_nat_changes(old_site, &site, MAX_LISTED_ITEMS + 1);
-            if !analysis.is_work_limit_reached() {
-                let sentences = formatter.describe_changes(&changes);
-                review.access_changes.extend(sentences);
-                review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
-            }
         }
         if analysis.is_work_limit_reached() {
             review.problems.push(messages::policy_too_large_problem());
@@ -172,7 +176,7 @@ impl NodeConfigReviewer<'_> {
         }
         let fetched = self.placeholders.for_fetched_address_sets(self.valid);
         let compiler = FirewallCompiler::new(firewall, self.router, &fetched);
-        let check = |assertion: &ReachabilityAssertion| {
+        let compile = |assertion: &ReachabilityAssertion| {
             let expectation = match assertion.expectation {
                 AssertionExpectation::Never => ExpectedDelivery::Never,
                 AssertionExpectation::Always => ExpectedDelivery::Always,
@@ -180,21 +184,28 @@ impl NodeConfigReviewer<'_> {
             let mut destinations = assertion.conditions.destinations.iter();
             let includes_router =
                 destinations.any(|it| it.value == AddressMatch::Router && !it.is_negated);
-            let conditions = compiler.flow_match(&assertion.conditions);
-            match analysis.check_assertion(reach, &conditions, expectation, includes_router) {
-                _ if analysis.is_work_limit_reached() => {
-                    Some(messages::unchecked_assertion_problem(assertion))
-                }
-                AssertionResult::Violated(example) => Some(messages::violated_assertion_problem(
-                    assertion, &example, formatter,
-                )),
-                AssertionResult::Vacuous if self.has_all_configured_interfaces() => {
-                    Some(messages::vacuous_assertion_problem(assertion))
-                }
-                AssertionResult::Vacuous | AssertionResult::Holds => None,
+            Assertion {
+                conditions: compiler.flow_match(&assertion.conditions),
+                expectation,
+                includes_router,
             }
         };
-        firewall.assertions.iter().filter_map(check).collect()
+        let compiled: Vec<_> = firewall.assertions.iter().map(compile).collect();
+        let results = analysis.check_assertions(reach, &compiled);
+        let problem = |(assertion, result)| match result {
+            _ if analysis.is_work_limit_reached() => {
+                Some(messages::unchecked_assertion_problem(assertion))
+            }
+            AssertionResult::Violated(example) => Some(messages::violated_assertion_problem(
+                assertion, &example, formatter,
+            )),
+            AssertionResult::Vacuous if self.has_all_configured_interfaces() => {
+                Some(messages::vacuous_assertion_problem(assertion))
+            }
+            AssertionResult::Vacuous | AssertionResult::Holds => None,
+        };
+        let checked = firewall.assertions.iter().zip(results);
+        checked.filter_map(problem).collect()
     }
 
     /// Whether this node's interfaces are all that the configuration has, so that no rule or assertion could match only

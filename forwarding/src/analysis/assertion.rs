@@ -1,13 +1,25 @@
 //! Checks that a node's policy allows none or all of the flows that a firewall assertion matches.
 
-use session::policy::{FlowMatch, RangeSet, address_from_key, transport_key};
-use types::{FlowKey, Name, Protocol};
+use session::policy::FlowMatch;
+use types::{FlowKey, Name};
 
 use super::PolicyAnalyzer;
-use super::classes::{EquivalentSenders, flow_key, lowest_value};
-use super::diagram::{DecisionDiagrams, FLOW_FIELD_COUNT, Node};
-use super::reach::{FlowsWithSameOutcome, Reachability};
+use super::diagram::{DecisionDiagrams, Node};
+use super::fields::SampleFlow;
+use super::firewall::{DecidedRegion, Scope};
+use super::reach::Reachability;
 use super::target::DeliveryTarget;
+
+/// A statement about the flows that meet some conditions.
+#[derive(Clone, Debug)]
+pub struct Assertion {
+    /// The conditions that select the flows.
+    pub conditions: FlowMatch,
+    /// What must happen to them.
+    pub expectation: ExpectedDelivery,
+    /// Whether flows to the router itself count.
+    pub includes_router: bool,
+}
 
 /// Whether a firewall assertion requires that its flows are never or always delivered.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -49,142 +61,124 @@ pub struct Counterexample {
 }
 
 impl PolicyAnalyzer {
-    /// Checks that the flows matching `conditions` are never or always delivered, as `expectation` requires. Flows to
-    /// the router itself count only with `includes_router`.
-    pub fn check_assertion(
+    /// Checks each of `assertions`. Only the firewall rules that can match their flows are evaluated.
+    pub fn check_assertions(
         &mut self,
         reach: &Reachability<'_>,
-        conditions: &FlowMatch,
-        expectation: ExpectedDelivery,
-        includes_router: bool,
+        assertions: &[Assertion],
+    ) -> Vec<AssertionResult> {
+        let diagrams = &mut self.diagrams;
+        let matching = assertions.iter();
+        let matching = matching.map(|it| reach.conditions.matching(diagrams, &it.conditions));
+        let matching: Vec<_> = matching.collect();
+        let named = diagrams.union(&matching);
+        let scope = Scope {
+            arriving: Node::NO_FLOWS,
+            named: diagrams.with_any_egress(named),
+        };
+        let regions = reach.decide(diagrams, scope);
+        let check = |it| diagrams.temporarily(|diagrams| reach.check(diagrams, &regions, it));
+        assertions.iter().zip(matching).map(check).collect()
+    }
+}
+
+impl Reachability<'_> {
+    fn check(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        regions: &[DecidedRegion],
+        (assertion, named): (&Assertion, Node),
     ) -> AssertionResult {
-        let (diagrams, mut result) = (&mut self.diagrams, AssertionResult::Vacuous);
-        // The best example comes from the widest class of IPv4 senders.
-        let mut regions: Vec<_> = reach.regions().collect();
-        regions.sort_by_cached_key(|(sender, _)| {
+        let (mut result, mut violations) = (AssertionResult::Vacuous, Vec::new());
+        for region in regions {
+            let target = region.outcome.target;
+            if target == DeliveryTarget::Router && !assertion.includes_router {
+                continue;
+            }
+            let arriving = region.flows_in(diagrams, named);
+            // A redirected flow reaches the router, and never the destination that it names.
+            let is_redirected = matches!(target, DeliveryTarget::Redirected(..));
+            let (translated, violating) = match assertion.expectation {
+                ExpectedDelivery::Always if is_redirected => (Node::NO_FLOWS, arriving),
+                ExpectedDelivery::Always => {
+                    (Node::NO_FLOWS, diagrams.without(arriving, region.allowed))
+                }
+                ExpectedDelivery::Never if is_redirected && !assertion.includes_router => {
+                    (Node::NO_FLOWS, Node::NO_FLOWS)
+                }
+                ExpectedDelivery::Never => {
+                    let translated = region.flows_translated_into(diagrams, named);
+                    let public = if is_redirected {
+                        Node::NO_FLOWS
+                    } else {
+                        arriving
+                    };
+                    let reaching = diagrams.union(&[public, translated]);
+                    (translated, diagrams.restrict(reaching, region.allowed))
+                }
+            };
+            if !arriving.is_empty() || !translated.is_empty() {
+                result = AssertionResult::Holds;
+            }
+            violations.extend((!violating.is_empty()).then_some((region, violating)));
+        }
+        let example = self.best_example(diagrams, &violations);
+        example.map_or(result, |it| AssertionResult::Violated(Box::new(it)))
+    }
+
+    /// A flow of the widest class of IPv4 senders that has one among `violations`, with the denial, or else the rule or
+    /// service, that decides it.
+    fn best_example(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        violations: &[(&DecidedRegion, Node)],
+    ) -> Option<Counterexample> {
+        let all = diagrams.union(&violations.iter().map(|it| it.1).collect::<Vec<_>>());
+        let senders = self.senders.classes.iter().filter(|_| !all.is_empty());
+        let senders = senders.filter(|it| diagrams.overlaps(all, it.flows));
+        let sender = senders.min_by_key(|sender| {
             let ranges = sender.sources.ranges().iter();
             let widest = ranges.map(|(first, last)| last - first).max();
             (sender.sample_address.is_ipv6(), std::cmp::Reverse(widest))
-        });
-        for (sender, region) in regions {
-            let target = region.outcome.target;
-            if target == DeliveryTarget::Router && !includes_router {
-                continue;
-            }
-            let mut matching = region.matching_flows_diagram(
-                diagrams,
-                sender,
-                (conditions, DeliveryTarget::UNTRANSLATED),
-            );
-            // A redirected flow reaches the router, and never the destination that it names.
-            let is_redirected = matches!(target, DeliveryTarget::Redirected(..));
-            if is_redirected && matching != Node::NO_FLOWS {
-                result = AssertionResult::Holds;
-            }
-            if expectation == ExpectedDelivery::Never && is_redirected {
-                if !includes_router {
-                    continue;
-                }
-                matching = region.matching_flows_diagram(diagrams, sender, (conditions, target));
-            } else if expectation == ExpectedDelivery::Never
-                && target != DeliveryTarget::UNTRANSLATED
-            {
-                let translated =
-                    region.matching_flows_diagram(diagrams, sender, (conditions, target));
-                matching = diagrams.combine_by_first_match(&[matching, translated]);
-            }
-            if matching != Node::NO_FLOWS {
-                result = AssertionResult::Holds;
-            }
-            let violating = match expectation {
-                ExpectedDelivery::Never => diagrams.restrict(matching, region.allowed_flows),
-                ExpectedDelivery::Always if is_redirected => matching,
-                ExpectedDelivery::Always => {
-                    diagrams.restrict_to_complement(matching, region.allowed_flows)
-                }
-            };
-            if let Some(flow) = example_flow(diagrams, violating) {
-                let found = explain_flow(diagrams, reach, (sender, region), flow);
-                return AssertionResult::Violated(Box::new(found));
-            }
+        })?;
+        let (region, flow) = violations.iter().find_map(|(region, flows)| {
+            let flows = diagrams.restrict(*flows, sender.flows);
+            Some((region, diagrams.example_flow(flows)?))
+        })?;
+        let mut found = self.describe_example(diagrams, region, flow)?;
+        let mut denials = self.denials.get(region.outcome.denials).zip(&region.held);
+        if let Some((denial, _)) = denials.find(|it| !diagrams.evaluate(*it.1, flow).is_empty()) {
+            found.firewall_rule_number = None;
+            found.service = denial.entry().map(|it| it.0.clone());
         }
-        result
+        Some(found)
     }
-}
 
-/// Describes `flow` with the denial, or else the rule or service, that decides it.
-fn explain_flow(
-    diagrams: &mut DecisionDiagrams,
-    reach: &Reachability<'_>,
-    (sender, region): (&EquivalentSenders<'_>, &FlowsWithSameOutcome),
-    flow: [u128; FLOW_FIELD_COUNT],
-) -> Counterexample {
-    let rule = diagrams
-        .evaluate(region.rules, flow)
-        .firewall_rule_position();
-    let mut found = build_counterexample(reach, (sender, region), flow, rule);
-    let denial = reach.denial_lists.get(region.outcome.denials).find(|it| {
-        let held = it.held_flows(diagrams, region.rules);
-        diagrams.evaluate(held, flow) != Node::NO_FLOWS
-    });
-    if let Some(denial) = denial {
-        found.firewall_rule_number = None;
-        found.service = denial.entry.as_ref().map(|it| it.0.clone());
+    /// Describes `flow`, which is in `region`, with its first matching rule and its service.
+    pub(super) fn describe_example(
+        &self,
+        diagrams: &DecisionDiagrams,
+        region: &DecidedRegion,
+        flow: SampleFlow,
+    ) -> Option<Counterexample> {
+        let (decider, target) = (self.input.decider(), region.outcome.target);
+        let (sender, key, policy) = (self.senders.of_flow(flow)?, flow.key(), decider.policy());
+        let from = crate::pipeline::policy_ingress(sender.interface);
+        let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
+        let is_translated = decider.find_destination_nat(&from, &key).is_some();
+        let service = selection
+            .service
+            .filter(|_| !target.is_router() && !is_translated);
+        let rule = diagrams.evaluate(region.rules, flow).rule_position();
+        let rule = rule.and_then(|it| policy.firewall().rules().get(it));
+        Some(Counterexample {
+            ingress: sender.interface.plan.name.clone(),
+            tenant: sender.tenant.cloned(),
+            key,
+            target,
+            firewall_rule_number: rule.map(|it| it.number),
+            service: service.map(|it| it.service.name.clone()),
+            is_deliverable_if_allowed: region.outcome.is_deliverable,
+        })
     }
-    found
-}
-
-pub(super) fn build_counterexample(
-    reach: &Reachability<'_>,
-    (sender, region): (&EquivalentSenders<'_>, &FlowsWithSameOutcome),
-    [destination, transport, source, port]: [u128; FLOW_FIELD_COUNT],
-    rule: Option<usize>,
-) -> Counterexample {
-    let (decider, target) = (reach.input.decider(), region.outcome.target);
-    let [source, destination] = [source, destination].map(address_from_key);
-    let mut key = flow_key(source, destination, transport);
-    if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
-        key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
-    }
-    let policy = decider.policy();
-    let from = crate::pipeline::policy_ingress(sender.interface);
-    let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
-    let is_translated = decider.find_destination_nat(&from, &key).is_some();
-    let service = selection
-        .service
-        .filter(|_| !target.is_router() && !is_translated);
-    let rule = rule.and_then(|it| policy.firewall().rules().get(it));
-    Counterexample {
-        ingress: sender.interface.plan.name.clone(),
-        tenant: sender.tenant.cloned(),
-        key,
-        target,
-        firewall_rule_number: rule.map(|it| it.number),
-        service: service.map(|it| it.service.name.clone()),
-        is_deliverable_if_allowed: region.outcome.is_deliverable,
-    }
-}
-
-/// Picks one flow of `set` as an example, preferring host addresses and common ports; `None` if `set` is empty.
-pub(super) fn example_flow(
-    diagrams: &DecisionDiagrams,
-    set: Node,
-) -> Option<[u128; FLOW_FIELD_COUNT]> {
-    let first = diagrams.split_into_flow_ranges(set, 1).pop()?;
-    let prefer = |set: &RangeSet, values: &[u128]| {
-        let found = values.iter().copied().find(|it| set.contains(*it));
-        found.or(lowest_value(set))
-    };
-    // The lowest address is often that of a network.
-    let host = |set: &RangeSet| {
-        let wide = set.ranges().iter().find(|(first, last)| last - first > 10);
-        wide.map(|(first, _)| first + 10).or(lowest_value(set))
-    };
-    let ports = [443, 22, 80].map(|it| transport_key(Protocol::TCP, it));
-    Some([
-        host(&first.destinations)?,
-        prefer(&first.transports, &ports)?,
-        host(&first.sources)?,
-        prefer(&first.source_ports, &[49_152])?,
-    ])
 }

@@ -1,4 +1,4 @@
-//! Divides senders, destinations and transports into classes within which services and routes give one result.
+//! Divides destinations and transports into classes within which services and routes give one result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -9,22 +9,10 @@ use session::policy::{
     ServiceRoute, address_from_key, address_key, match_values_of_protocol, transport_key,
 };
 use session::{PolicyIngress, ServiceRouting};
-use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
+use types::{Endpoint, FlowKey, Giid, Hop, Protocol};
 
 use super::AnalysisInput;
-use crate::model::plan::Interface;
-use crate::pipeline::policy_ingress;
-
-/// The source addresses on one interface that share a family, a tenant and the kind of their return path.
-#[derive(Debug)]
-pub(super) struct EquivalentSenders<'a> {
-    pub(super) interface: &'a Interface,
-    pub(super) tenant: Option<&'a Name>,
-    pub(super) sources: RangeSet,
-    pub(super) sample_address: IpAddr,
-    /// Whether only a dynamically learned route could lead back to these source addresses.
-    pub(super) replies_need_learned_route: bool,
-}
+use super::fields::{SampleFlow, lowest_value};
 
 /// The destination addresses that have the same services and the same route.
 #[derive(Debug)]
@@ -86,8 +74,15 @@ pub(super) fn flow_key(source: IpAddr, destination: IpAddr, transport: u128) -> 
     }
 }
 
-pub(super) fn lowest_value(set: &RangeSet) -> Option<u128> {
-    set.ranges().first().map(|(first, _)| *first)
+impl SampleFlow {
+    pub(super) fn key(self) -> FlowKey {
+        let [source, destination] = [self.source, self.destination].map(address_from_key);
+        let mut key = flow_key(source, destination, self.transport);
+        if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
+            key.src.port = u16::try_from(self.source_port).unwrap_or(u16::MAX);
+        }
+        key
+    }
 }
 
 impl AnalysisInput {
@@ -157,73 +152,6 @@ impl AnalysisInput {
         routes.map(|it| it.prefix)
     }
 
-    /// Divides source addresses into classes with the same route, tenant and NAT. Returns for each a sample address,
-    /// the index of its 1:1 NAT mapping or delegated prefix, and its addresses.
-    fn source_address_classes(&self) -> Vec<(IpAddr, Option<usize>, RangeSet)> {
-        let policy = self.decider().policy();
-        let delegated = || {
-            self.topology
-                .interfaces
-                .iter()
-                .filter_map(|it| it.plan.delegated_prefix)
-        };
-        let mapped = || policy.nat().mapped_inside_prefixes().chain(delegated());
-        // A gateway is its own return hop, like a host on the link.
-        let routes = self.topology.plan.fib.iter_union(&self.routing.fib);
-        let gateways = routes
-            .flat_map(|it| it.path.target().hops())
-            .filter_map(|it| it.gateway);
-        let prefixes = self
-            .routed_prefixes()
-            .chain(policy.tenant_member_prefixes());
-        let prefixes = prefixes.chain(mapped()).chain(gateways.map(IpNet::from));
-        let classes = partition_by_prefix(prefixes, &self.non_host_addresses());
-        let sampled = classes.into_iter().filter_map(|it| {
-            let sample = address_from_key(lowest_value(&it)?);
-            Some((sample, mapped().position(|net| net.contains(&sample)), it))
-        });
-        sampled.collect()
-    }
-
-    pub(super) fn sender_classes(&self) -> Vec<EquivalentSenders<'_>> {
-        let (decider, policy) = (self.decider(), self.decider().policy());
-        let (sampled, mut senders) = (self.source_address_classes(), BTreeMap::new());
-        let interfaces = self.topology.interfaces.iter();
-        for interface in interfaces.filter(|it| it.plan.outer_link_of.is_none()) {
-            let is_learning = self.dynamic_route_interfaces.contains(&interface.plan.giid);
-            for (sample, mapping, sources) in &sampled {
-                let key = flow_key(*sample, *sample, 0);
-                let kind = |hop: Hop| (hop.interface, hop.neighbor == *sample);
-                let reply = decider.reply_hop(interface, &key).ok().map(kind);
-                let is_learnable = is_learning && self.has_no_specific_route(*sample);
-                if reply.is_none() && !is_learnable {
-                    continue;
-                }
-                let back = decider.relaxed_rpf_hop(interface, &key).ok().map(kind);
-                let tenant = policy.tenant(&policy_ingress(interface), *sample);
-                let replies_need_learned_route = is_learnable && back.is_none();
-                let routing = (reply, back, *mapping, replies_need_learned_route);
-                let identity = (interface.port.0, tenant, sample.is_ipv6(), routing);
-                let (_, ranges) = senders.entry(identity).or_insert_with(|| {
-                    let sender = EquivalentSenders {
-                        interface,
-                        tenant,
-                        sources: RangeSet::default(),
-                        sample_address: *sample,
-                        replies_need_learned_route,
-                    };
-                    (sender, Vec::new())
-                });
-                ranges.extend_from_slice(sources.ranges());
-            }
-        }
-        let complete = |(sender, ranges)| EquivalentSenders {
-            sources: RangeSet::from_iter(ranges),
-            ..sender
-        };
-        senders.into_values().map(complete).collect()
-    }
-
     /// Divides destination addresses into classes with the same services, route and NAT. Returns each class with its
     /// lowest address.
     pub(super) fn destination_classes(&self) -> impl Iterator<Item = (RangeSet, IpAddr)> {
@@ -249,9 +177,8 @@ impl AnalysisInput {
             let [local, remote] =
                 [mapping.inside_prefix, mapping.public_prefix].map(|it| address_key(it.network()));
             public.push(mapping.public_prefix);
-            let inside = prefixes
-                .iter()
-                .filter(|it| mapping.inside_prefix.contains(*it));
+            let last = IpNet::from(mapping.inside_prefix.broadcast());
+            let inside = prefixes.range(mapping.inside_prefix.trunc()..=last);
             public.extend(inside.filter_map(|it| {
                 let network = address_from_key(address_key(it.network()) - local + remote);
                 IpNet::new(network, it.prefix_len()).ok()
@@ -366,10 +293,9 @@ pub(super) fn partition_by_prefix(
         open.push((prefix, Vec::new()));
     }
     closed.append(&mut open);
-    let included = excluded.complement();
     let class = |(prefix, children)| {
         let own = RangeSet::of_prefixes([prefix]).difference(&RangeSet::of_prefixes(children));
-        own.intersection(&included)
+        own.difference(excluded)
     };
     closed.into_iter().map(class).collect()
 }

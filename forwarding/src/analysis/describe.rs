@@ -1,6 +1,6 @@
 //! Puts the results of the analysis into short sentences.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
@@ -12,8 +12,8 @@ use types::{Endpoint, Protocol};
 
 use super::AnalysisInput;
 use super::assertion::Counterexample;
+use super::change_list::{AccessChange, ChangeKind};
 use super::classes::{all_addresses_of_family, valid_protocols_and_ports};
-use super::difference::{AccessChange, ChangeKind};
 use super::source_nat::SourceTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
 
@@ -43,7 +43,7 @@ impl FlowFormatter {
 
     /// Formats one sentence for each access change, gains first. Senders with the same change share a sentence.
     pub fn describe_changes(&self, changes: &[AccessChange]) -> Vec<String> {
-        let (mut order, mut subjects) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut order, mut subjects) = (Vec::new(), BTreeMap::new());
         // Each port forward is a change on every interface, and formatting is slow, so each text is formatted once.
         let (mut traffic_texts, mut sender_texts) = (BTreeMap::new(), BTreeMap::new());
         for change in changes {
@@ -53,22 +53,22 @@ impl FlowFormatter {
                 .entry((change.kind, change.target, fields, egresses))
                 .or_insert_with(|| self.describe_traffic(change));
             let key = (change.kind, traffic.clone());
-            let who = subjects.entry(key.clone()).or_insert_with(|| {
+            let (who, known) = subjects.entry(key.clone()).or_insert_with(|| {
                 order.push(key);
-                Vec::new()
+                (Vec::new(), BTreeSet::new())
             });
             let tenant = (&change.tenant, change.is_tenant_on_other_interfaces);
             let sources = [&flows.sources, &change.tenant_sources];
             let subject = sender_texts
                 .entry((&change.ingress, tenant, sources))
                 .or_insert_with(|| self.describe_senders(change));
-            if !who.contains(&*subject) {
+            if known.insert(subject.clone()) {
                 who.push(subject.clone());
             }
         }
         order.sort_by_key(|(kind, _)| *kind);
         let sentence = |key: (ChangeKind, String)| {
-            let who = subjects.get(&key)?;
+            let (who, _) = subjects.get(&key)?;
             let verb = match key.0 {
                 ChangeKind::Gains | ChangeKind::GainsOtherPaths => "gain",
                 ChangeKind::Loses | ChangeKind::LosesSomePaths => "lose",

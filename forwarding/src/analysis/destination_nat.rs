@@ -1,14 +1,15 @@
 //! The flows that `destination-nat` rules translate, and their outcomes.
 
-use session::policy::{DestinationNatAction, RangeSet, Transport, address_from_key, transport_key};
-use types::Protocol;
+use std::collections::BTreeMap;
 
-use super::assertion::example_flow;
-use super::classes::{
-    EquivalentSenders, all_addresses_of_family, flow_key, valid_protocols_and_ports,
-};
+use session::policy::{DestinationNatAction, RangeSet, Transport, transport_key};
+use types::{Endpoint, FlowKey, Protocol};
+
 use super::diagram::Node;
-use super::reach::{Reachability, ReachabilityBuilder, RoutingOutcome};
+use super::fields::Field;
+use super::firewall::DecidedRegion;
+use super::reach::{Reachability, ReachabilityBuilder};
+use super::senders::EquivalentSenders;
 use super::target::{DeliveryTarget, DestinationNat, transports_before_nat};
 use super::{PolicyAnalyzer, PolicyFinding};
 use crate::pipeline::policy_ingress;
@@ -18,7 +19,14 @@ impl PolicyAnalyzer {
     pub(super) fn unallowed_destination_nat(
         &mut self,
         reach: &Reachability<'_>,
+        regions: &[DecidedRegion],
     ) -> Vec<PolicyFinding> {
+        let (diagrams, mut by_server) = (&mut self.diagrams, BTreeMap::<_, Vec<_>>::new());
+        for region in regions {
+            if let DeliveryTarget::Host(DestinationNat::Fixed(server), _) = region.outcome.target {
+                by_server.entry(server).or_default().push(region);
+            }
+        }
         let mut findings = Vec::new();
         for rule in reach
             .input
@@ -27,17 +35,12 @@ impl PolicyAnalyzer {
             .destination_nat_rules()
             .rules()
         {
+            let matching = reach.conditions.matching(diagrams, &rule.conditions);
             let (mut is_used, mut is_allowed) = (false, false);
-            for (sender, region) in reach.regions() {
-                if matches!(region.outcome.target, DeliveryTarget::Host(DestinationNat::Fixed(it), _) if it == rule.action.address)
-                {
-                    let conditions = (&rule.conditions, DeliveryTarget::UNTRANSLATED);
-                    let flows =
-                        region.matching_flows_diagram(&mut self.diagrams, sender, conditions);
-                    is_used |= flows != Node::NO_FLOWS;
-                    is_allowed |=
-                        self.diagrams.restrict(flows, region.allowed_flows) != Node::NO_FLOWS;
-                }
+            for region in by_server.get(&rule.action.address).into_iter().flatten() {
+                let flows = region.flows_in(diagrams, matching);
+                is_used |= !flows.is_empty();
+                is_allowed |= diagrams.overlaps(flows, region.allowed);
             }
             if is_used && !is_allowed {
                 findings.push(PolicyFinding::UnallowedDestinationNat(rule.number));
@@ -47,64 +50,64 @@ impl PolicyAnalyzer {
     }
 }
 
-impl<'a> ReachabilityBuilder<'a, '_> {
-    /// Adds the flows of `sender` that `destination-nat` rules translate to `by_outcome`, which has the redirected ones.
-    /// Returns the flows of both kinds, to which no service applies.
-    pub(super) fn add_translated_flows(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-        by_outcome: &mut Vec<(RoutingOutcome, Node)>,
-    ) -> Node {
-        let mut taken: Vec<_> = by_outcome.iter().map(|(_, flows)| *flows).collect();
-        let redirected = self.diagrams.combine_by_first_match(&taken);
-        let rules = self
-            .input
-            .decider()
-            .policy()
-            .destination_nat_rules()
-            .rules();
+impl<'a, 'd> ReachabilityBuilder<'a, 'd> {
+    pub(super) fn add_translated_flows(&mut self) {
+        let decider = self.input.decider();
+        let rules = decider.policy().destination_nat_rules().rules();
         if rules.is_empty() {
-            return redirected;
+            return;
         }
-        let all = self.all_flows_of(sender);
-        let mut rest = self.diagrams.restrict_to_complement(all, redirected);
-        let ingress = sender.interface.plan.giid;
-        for rule in rules
-            .iter()
-            .filter(|it| it.conditions.matches_sender(ingress, sender.tenant))
-        {
-            let matching = DeliveryTarget::UNTRANSLATED.matching_flows_diagram(
-                self.diagrams,
-                &rule.conditions,
-                Node::ALL,
-            );
-            let flows = self.diagrams.restrict(rest, matching);
-            rest = self.diagrams.restrict_to_complement(rest, matching);
-            for class in self.classes_of_translated_flows(flows, rule.action) {
-                if let Some(outcomes) = self.translated_outcomes(sender, class) {
-                    taken.push(class);
-                    by_outcome.extend(
-                        outcomes
-                            .into_iter()
-                            .map(|it| (it, self.diagrams.restrict(class, it.scope))),
-                    );
+        let skipped = self.input.unanalyzed_destinations();
+        let families = [true, false].map(|it| (it, self.flows_to_all_but(&skipped, it)));
+        let private = &decider.site_networks().private;
+        let private = private.difference(&self.input.own_addresses());
+        let private = self.diagrams.flows_with(Field::Destination, &private);
+        let mut rest = Node::ALL;
+        for rule in rules {
+            let matching = self
+                .conditions
+                .matching_on_arrival(self.diagrams, &rule.conditions);
+            let first = self.diagrams.restrict(rest, matching);
+            rest = self.diagrams.without(rest, matching);
+            for (is_ipv4, addressed) in families {
+                let flows = self.diagrams.restrict(first, addressed);
+                for class in self.classes_of_translated_flows(flows, rule.action, private) {
+                    let groups = self.senders.groups.iter().enumerate();
+                    for (index, group) in groups.filter(|it| it.1.is_ipv4 == is_ipv4) {
+                        let flows = self.diagrams.restrict(class, group.flows);
+                        self.add_translated_class(index, flows);
+                    }
                 }
             }
         }
-        self.diagrams.combine_by_first_match(&taken)
     }
 
-    fn all_flows_of(&mut self, sender: &EquivalentSenders<'a>) -> Node {
-        let is_ipv4 = sender.sample_address.is_ipv4();
-        let destinations =
-            all_addresses_of_family(is_ipv4).difference(&self.input.unanalyzed_destinations());
-        let (transports, ports) = (
-            valid_protocols_and_ports(is_ipv4),
-            RangeSet::from((1, u16::MAX.into())),
-        );
-        let sets = [&destinations, &transports, &sender.sources, &ports];
-        self.diagrams
-            .diagram_for_field_sets(sets.map(Some), Node::ALL)
+    /// Adds a `class` of the flows of the group of senders at `index`, unless their rule leaves them unchanged.
+    fn add_translated_class(&mut self, index: usize, class: Node) {
+        let Some((sender, key, target)) = self.translated_sample(class) else {
+            return;
+        };
+        let (decider, translated) = (self.input.decider(), FlowKey { dst: target, ..key });
+        let selection = decider
+            .policy()
+            .classify_flow(&policy_ingress(sender.interface), &translated);
+        let mut exits = self.possible_exits(sender.tenant, selection.service, &translated);
+        let input = self.input;
+        let routed = |it| {
+            decider
+                .all_fib_egresses(it)
+                .chain(input.learnable_egresses(it))
+        };
+        exits.extend(routed(target).map(|it| it.hop.interface));
+        for (_, senders) in self.parts_of_group(index, exits).iter() {
+            let flows = self.diagrams.restrict(class, *senders);
+            if let Some((sender, key, to)) = self.translated_sample(flows) {
+                let from = policy_ingress(sender.interface);
+                for delivery in decider.all_translated_deliveries(&from, (&key, to), routed(to)) {
+                    self.add_path(sender, (&key, &delivery), flows);
+                }
+            }
+        }
     }
 
     /// Divides the `flows` of a rule by whether they already have its address, that host's 1:1 address or its port, and
@@ -113,21 +116,27 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         &mut self,
         flows: Node,
         action: DestinationNatAction,
+        private: Node,
     ) -> Vec<Node> {
+        if flows.is_empty() {
+            return Vec::new();
+        }
         let decider = self.input.decider();
         let target = RangeSet::of_prefixes([action.address.into()]);
-        let mapped =
-            decider
-                .policy()
-                .nat()
-                .static_mappings()
-                .fold(RangeSet::default(), |all, it| {
-                    let mapping = DestinationNat::Mapped {
-                        remote: it.public_prefix,
-                        local: it.inside_prefix,
-                    };
-                    all.union(&mapping.addresses_before_nat(target.clone()))
-                });
+        let mapped = decider.policy().nat().static_mappings().filter_map(|it| {
+            let mapping = DestinationNat::Mapped {
+                remote: it.public_prefix,
+                local: it.inside_prefix,
+            };
+            let is_inside = it.inside_prefix.contains(&action.address);
+            is_inside.then(|| {
+                mapping
+                    .addresses_before_nat(target.clone())
+                    .ranges()
+                    .to_vec()
+            })
+        });
+        let mapped = mapped.flatten().collect();
         let keys = |port| [Protocol::TCP, Protocol::UDP].map(|it| transport_key(it, port));
         let ports: RangeSet = action
             .port
@@ -135,9 +144,6 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             .flat_map(keys)
             .map(|it| (it, it))
             .collect();
-        let own = RangeSet::of_prefixes(decider.topology.own_addresses().map(Into::into));
-        let private = decider.site_networks().private.difference(&own);
-        let by_address = [&target, &mapped, &private].map(|it| [Some(it), None, None, None]);
         let services = decider.policy().services_covering(action.address);
         let served = services
             .iter()
@@ -150,54 +156,36 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 .map(|it| transports_before_nat(&keys, it))
                 .unwrap_or(keys)
         };
-        let transports: Vec<_> = served.map(before_nat).chain([ports]).collect();
+        let by_address = [target, mapped].map(|it| (Field::Destination, it));
+        let by_transport = served
+            .map(before_nat)
+            .chain([ports])
+            .map(|it| (Field::Transport, it));
+        let parts = by_address.into_iter().chain(by_transport);
+        let parts = parts.map(|(field, values)| self.diagrams.flows_with(field, &values));
         let mut classes = vec![flows];
-        for sets in by_address
-            .into_iter()
-            .chain(transports.iter().map(|it| [None, Some(it), None, None]))
-        {
-            let part = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
+        for part in parts.chain([private]).collect::<Vec<_>>() {
             let split = |it| {
                 [
                     self.diagrams.restrict(it, part),
-                    self.diagrams.restrict_to_complement(it, part),
+                    self.diagrams.without(it, part),
                 ]
             };
-            classes = classes
-                .into_iter()
-                .flat_map(split)
-                .filter(|it| *it != Node::NO_FLOWS)
-                .collect();
+            let halves = classes.into_iter().flat_map(split);
+            classes = halves.filter(|it| !it.is_empty()).collect();
         }
         classes
     }
 
-    /// The outcomes of a `class` of flows on all paths to their target; `None` if their rule leaves them unchanged.
-    fn translated_outcomes(
+    /// One of `flows`, with its sender and its new destination; `None` if their rule leaves them unchanged.
+    fn translated_sample(
         &mut self,
-        sender: &EquivalentSenders<'a>,
-        class: Node,
-    ) -> Option<Vec<RoutingOutcome>> {
-        let [destination, transport, source, port] = example_flow(self.diagrams, class)?;
-        let mut key = flow_key(
-            address_from_key(source),
-            address_from_key(destination),
-            transport,
-        );
-        key.src.port = u16::try_from(port).ok()?;
-        let (decider, from) = (self.input.decider(), policy_ingress(sender.interface));
-        let target = decider.find_destination_nat(&from, &key)?.to;
-        let routed = decider
-            .all_fib_egresses(target)
-            .chain(self.input.learnable_egresses(target));
-        let deliveries = decider
-            .all_translated_deliveries(&from, (&key, target), routed)
-            .into_iter();
-        Some(
-            deliveries
-                .flat_map(|it| self.routing_outcomes(sender, &key, &it))
-                .flatten()
-                .collect(),
-        )
+        flows: Node,
+    ) -> Option<(&'d EquivalentSenders<'a>, FlowKey, Endpoint)> {
+        let flow = self.diagrams.example_flow(flows)?;
+        let (sender, key) = (self.senders.of_flow(flow)?, flow.key());
+        let from = policy_ingress(sender.interface);
+        let target = self.input.decider().find_destination_nat(&from, &key)?;
+        Some((sender, key, target.to))
     }
 }

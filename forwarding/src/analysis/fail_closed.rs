@@ -5,10 +5,12 @@ use session::policy::{RangeSet, ServiceMatch, address_from_key, match_values_of_
 use types::{FlowKey, Protocol};
 
 use super::AnalysisInput;
-use super::classes::{EquivalentSenders, lowest_value, partition_by_prefix};
+use super::classes::partition_by_prefix;
 use super::describe::subnets_in_range;
 use super::diagram::{DecisionDiagrams, Node};
+use super::fields::{Field, lowest_value};
 use super::reach::ReachabilityBuilder;
+use super::senders::EquivalentSenders;
 use crate::pipeline::{ServiceAndEgress, hides_direction};
 
 impl AnalysisInput {
@@ -33,15 +35,22 @@ impl AnalysisInput {
             .iter()
             .filter_map(|it| Some((address_from_key(lowest_value(it)?), it)));
         for (sample, sources) in sampled {
-            for matched in policy.services_covering(sample) {
-                let leaf = Node::rule_leaf(0, decider.serves_encrypted(matched));
+            let services = policy.services_covering(sample);
+            if !diagrams.try_spend(40 * services.len()) {
+                break;
+            }
+            for (position, matched) in services.into_iter().enumerate() {
+                let mut node = Node::rule_leaf(position, decider.serves_encrypted(matched));
                 let (protocols, source_ports) = reply_protocols_and_ports(&matched);
-                let sets = [None, Some(&protocols), Some(sources), source_ports.as_ref()];
-                nodes.push(diagrams.diagram_for_field_sets(sets, leaf));
+                if let Some(ports) = source_ports {
+                    node = diagrams.select(Field::SourcePort, &ports, node);
+                }
+                node = diagrams.select(Field::Source, sources, node);
+                nodes.push(diagrams.select(Field::Transport, &protocols, node));
             }
         }
-        let narrowest = diagrams.combine_by_first_match(&nodes);
-        diagrams.allowed_flows(narrowest, Node::NO_FLOWS)
+        let narrowest = diagrams.union(&nodes);
+        diagrams.permitted(narrowest, Node::NO_FLOWS)
     }
 }
 
@@ -75,16 +84,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 .egress
                 .is_some_and(|it| decider.exposes_peer_client(it.hop, it.destination.ip))
         {
-            flows = self
-                .diagrams
-                .restrict_to_complement(flows, self.encrypted_replies);
+            flows = self.diagrams.without(flows, self.encrypted_replies);
         }
-        let private = &decider.site_networks().private;
-        if decider.is_internet_uplink(sender.interface.plan.giid)
-            && sender.sources.intersects(private)
-        {
-            let exposed = self.diagrams.flows_from(private);
-            flows = self.diagrams.restrict_to_complement(flows, exposed);
+        if decider.is_internet_uplink(sender.interface.plan.giid) {
+            flows = self.diagrams.without(flows, self.private_sources);
         }
         flows
     }

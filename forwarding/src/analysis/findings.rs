@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use session::policy::{Action, FirewallRule, RangeSet, Service};
+use session::policy::{AccessRule, Action, FieldCondition, Service};
 use types::{DropReason, Name};
 
 use super::PolicyAnalyzer;
-use super::assertion::example_flow;
-use super::classes::{EquivalentDestinations, all_addresses_of_family};
-use super::diagram::Node;
+use super::classes::EquivalentDestinations;
+use super::diagram::{DecisionDiagrams, Node, RuleSearch};
+use super::firewall::{DecidedRegion, FirewallFlows, RuleFlows, Scope};
 use super::reach::Reachability;
 use crate::pipeline::ServiceAndEgress;
 
@@ -127,8 +127,9 @@ impl<'a> ServiceFacts<'a> {
 impl PolicyAnalyzer {
     /// Finds likely mistakes in the firewall rules, redirects and services of the analysed node.
     pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
-        let mut all = self.unused_rules(reach);
-        all.extend(self.unallowed_destination_nat(reach));
+        let regions = reach.decide(&mut self.diagrams, Scope::ALL);
+        let mut all = reach.firewall.unused_rules(&mut self.diagrams, &regions);
+        all.extend(self.unallowed_destination_nat(reach, &regions));
         for (&(rule, port), ingresses) in &reach.unserved_redirects {
             all.insert(PolicyFinding::UnservedRedirect {
                 rule,
@@ -136,16 +137,11 @@ impl PolicyAnalyzer {
                 ingresses: ingresses.clone(),
             });
         }
-        let mut tenants = BTreeMap::<_, RangeSet>::new();
-        for sender in &reach.senders {
-            let sources = tenants.entry(sender.tenant).or_default();
-            *sources = sources.union(&sender.sources);
-        }
         let services = &reach.service_facts.services;
         let is_reachable = |it: &ServiceReachabilityFacts<'_>| it.families != (false, false);
         for (name, used) in services.iter().filter(|(_, it)| is_reachable(it)) {
             let service = (*name).clone();
-            all.extend(used.find_shadowed_access_rules(&tenants));
+            all.extend(used.shadowed_entries(&mut self.diagrams, reach));
             if !used.has_route && used.service.rules.iter().any(|it| it.allows) {
                 let has_next_hops = used.service.route != session::ServiceRouting::Fib;
                 let finding = if used.has_inner_destination && has_next_hops {
@@ -160,30 +156,38 @@ impl PolicyAnalyzer {
         }
         all
     }
+}
 
-    fn unused_rules(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
-        let rules = reach.input.decider().policy().firewall().rules();
-        let [delivering, deciding] = [true, false].map(|needs_path| {
-            let regions = reach.regions.iter();
-            let regions = regions.filter(|it| it.outcome.is_deliverable || !needs_path);
-            let nodes = regions.map(|it| self.diagrams.restrict(it.rules, it.flows));
-            let nodes = nodes.collect();
-            self.diagrams.rule_positions_in_leaves(nodes)
+impl FirewallFlows<'_> {
+    fn unused_rules(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        regions: &[DecidedRegion],
+    ) -> BTreeSet<PolicyFinding> {
+        let mut search = RuleSearch::default();
+        let [delivering, deciding] = [true, false].map(|is_deliverable| {
+            for region in regions
+                .iter()
+                .filter(|it| it.outcome.is_deliverable == is_deliverable)
+            {
+                diagrams.find_rules_within(region.rules, region.flows, &mut search);
+            }
+            search.positions.clone()
         });
         let (mut findings, mut suspects) = (BTreeSet::new(), 0);
-        let is_configured =
-            |it: &(usize, &FirewallRule)| (1..=LAST_RULE_NUMBER).contains(&it.1.number);
-        for (position, rule) in rules.iter().enumerate().filter(is_configured) {
+        for (position, flows @ RuleFlows { rule, .. }) in self.0.iter().enumerate() {
             let restricts = rule.action != Action::Allow || rule.is_rate_limit();
             if delivering.contains(&position)
+                || !(1..=LAST_RULE_NUMBER).contains(&rule.number)
                 || rule.number == LAST_RULE_NUMBER && rule.action != Action::Allow
             {
                 continue;
             }
             if restricts && suspects < MAX_UNUSED_RESTRICTIONS_DIAGNOSED {
                 suspects += 1;
+                let suspect = (position, deciding.contains(&position));
                 if let Some(it) =
-                    self.lifted_restriction(reach, position, deciding.contains(&position))
+                    diagrams.temporarily(|it| self.lifted_restriction(it, regions, suspect))
                 {
                     findings.insert(it);
                     continue;
@@ -193,10 +197,10 @@ impl PolicyAnalyzer {
                 continue;
             }
             if !deciding.contains(&position) {
-                let shadow = self.find_shadowing_rule(reach, rule);
-                let shadow = shadow.and_then(|it| rules.get(it));
+                let shadow = diagrams.temporarily(|it| flows.shadowing_rule(it, regions));
+                let shadow = shadow.and_then(|it| self.0.get(it));
                 let rule = rule.number;
-                findings.insert(match shadow.map(|it| it.number) {
+                findings.insert(match shadow.map(|it| it.rule.number) {
                     Some(shadowed_by) => PolicyFinding::ShadowedRule { rule, shadowed_by },
                     None => PolicyFinding::UnmatchedRule(rule),
                 });
@@ -209,116 +213,149 @@ impl PolicyAnalyzer {
     }
 
     /// Checks the rule at `position`, a rate limit or a denial that decides no deliverable flow, for an earlier rule
-    /// that allows its flows. A narrower rule that allows nothing else is an exception, and is not reported.
+    /// that allows its flows. Exceptions are not reported: a narrower rule that allows nothing else, and a rule for
+    /// certain addresses if the remaining flows are refused anyway.
     fn lifted_restriction(
-        &mut self,
-        reach: &Reachability<'_>,
-        position: usize,
-        decides_other_flows: bool,
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        regions: &[DecidedRegion],
+        (position, decides_other_flows): (usize, bool),
     ) -> Option<PolicyFinding> {
-        let rules = reach.input.decider().policy().firewall().rules();
-        let (rule, diagrams) = (rules.get(position)?, &mut self.diagrams);
-        let (mut lifting, mut wider) = (Vec::new(), Vec::new());
-        for (sender, region) in reach
-            .regions()
-            .filter(|it| it.1.allowed_flows != Node::NO_FLOWS)
-        {
-            let flows = region.flows_matching_rule(diagrams, sender, rule);
-            let flows = diagrams.restrict(flows, region.allowed_flows);
-            if rule.is_rate_limit() && flows != Node::NO_FLOWS {
-                let earlier = diagrams.flows_of_rules(region.rules, &|it| it < position);
-                if diagrams.restrict_to_complement(flows, earlier) != Node::NO_FLOWS {
+        let suspect @ RuleFlows { rule, .. } = self.0.get(position)?;
+        let regions = || regions.iter().filter(|it| it.outcome.is_deliverable);
+        let (mut lifting, mut is_partly_refused) = (RuleSearch::default(), false);
+        for region in regions() {
+            let matching = region.flows_matching(diagrams, suspect);
+            let flows = diagrams.restrict(matching, region.allowed);
+            is_partly_refused |= flows != matching && !rule.is_rate_limit();
+            if rule.is_rate_limit() && !flows.is_empty() {
+                let rules = diagrams.restrict(region.rules, flows);
+                let earlier = diagrams.flows_of_rules(rules, &|it| it < position);
+                if !diagrams.without(flows, earlier).is_empty() {
                     return None;
                 }
             }
-            lifting.push(diagrams.restrict(region.rules, flows));
-            let others = diagrams.restrict_to_complement(region.allowed_flows, flows);
-            wider.push(diagrams.restrict(region.rules, others));
+            diagrams.find_rules_within(region.rules, flows, &mut lifting);
         }
-        let [lifting, wider] = [lifting, wider].map(|it| diagrams.rule_positions_in_leaves(it));
-        let restricted_fields = |it: &FirewallRule| {
-            let it = &it.conditions;
-            [&it.ingress, &it.egress, &it.source, &it.destination].map(|it| !it.is_unrestricted())
+        let mut allows_other_flows = |position, earlier| {
+            regions().any(|region| {
+                let own = region.flows_matching(diagrams, earlier);
+                let own = diagrams.restrict(own, region.allowed);
+                let lifted = match own {
+                    Node::NO_FLOWS => return false,
+                    _ => region.flows_matching(diagrams, suspect),
+                };
+                let others = diagrams.without(own, lifted);
+                diagrams
+                    .rules_within(region.rules, others)
+                    .contains(&position)
+            })
         };
-        let lifts = |(it, earlier): &(usize, &FirewallRule)| {
-            let mut fields = restricted_fields(earlier)
-                .into_iter()
-                .zip(restricted_fields(rule));
-            let is_narrower = decides_other_flows || fields.any(|(own, other)| own && !other);
-            wider.contains(it) || !is_narrower
-        };
-        let mut earlier = lifting
-            .into_iter()
-            .filter_map(|it| Some((it, rules.get(it)?)));
-        match earlier.find(lifts).map(|(_, it)| it) {
-            Some(earlier) => Some(PolicyFinding::LiftedRule {
+        let earlier = lifting.positions.into_iter();
+        let mut earlier = earlier.filter_map(|it| Some((it, self.0.get(it)?)));
+        let found = earlier.find(|&(position, earlier)| {
+            let is_narrower = decides_other_flows || earlier.restricts_other_field(suspect);
+            !(is_partly_refused && earlier.lists_other_addresses(suspect))
+                && (!is_narrower || allows_other_flows(position, earlier))
+        });
+        match found {
+            Some((_, earlier)) => Some(PolicyFinding::LiftedRule {
                 rule: rule.number,
-                lifted_by: earlier.number,
+                lifted_by: earlier.rule.number,
             }),
             None => rule
                 .is_rate_limit()
                 .then_some(PolicyFinding::IdleRateLimit(rule.number)),
         }
     }
+}
 
-    /// The position of an earlier rule that decides one of the flows that `rule` matches.
-    fn find_shadowing_rule(
-        &mut self,
-        reach: &Reachability<'_>,
-        rule: &FirewallRule,
+impl RuleFlows<'_> {
+    /// Whether this rule has a condition on an interface or an address that `other` lacks.
+    fn restricts_other_field(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|it| {
+            let it = &it.rule.conditions;
+            [&it.ingress, &it.egress, &it.source, &it.destination]
+                .map(FieldCondition::is_unrestricted)
+        });
+        own.into_iter().zip(other).any(|it| it == (false, true))
+    }
+
+    /// Whether this rule lists sources or destinations where `other` lists none.
+    fn lists_other_addresses(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|it| {
+            let it = &it.rule.conditions;
+            [&it.source, &it.destination].map(|it| it.include.is_empty())
+        });
+        own.into_iter().zip(other).any(|it| it == (false, true))
+    }
+
+    /// The position of an earlier rule that decides one of the flows that this rule matches.
+    fn shadowing_rule(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        regions: &[DecidedRegion],
     ) -> Option<usize> {
-        reach.regions().find_map(|(sender, region)| {
-            let flows = region.flows_matching_rule(&mut self.diagrams, sender, rule);
-            let flow = example_flow(&self.diagrams, flows)?;
-            self.diagrams
-                .evaluate(region.rules, flow)
-                .firewall_rule_position()
+        regions.iter().find_map(|region| {
+            let flows = region.flows_matching(diagrams, self);
+            let flow = diagrams.example_flow(flows)?;
+            diagrams.evaluate(region.rules, flow).rule_position()
         })
     }
 }
 
 impl ServiceReachabilityFacts<'_> {
-    fn sources_in_service_ip_families(&self, sources: &RangeSet) -> RangeSet {
-        match self.families {
-            (true, true) => sources.clone(),
-            (is_ipv4, _) => sources.intersection(&all_addresses_of_family(is_ipv4)),
-        }
-    }
-
-    fn find_shadowed_access_rules(
+    /// Finds the entries of the access policy that decide for no sender, because an opposite one outranks them.
+    fn shadowed_entries(
         &self,
-        tenants: &BTreeMap<Option<&Name>, RangeSet>,
+        diagrams: &mut DecisionDiagrams,
+        reach: &Reachability<'_>,
     ) -> Vec<PolicyFinding> {
-        let (access, rules) = (&self.service.access, &self.service.rules);
+        let (access, labels) = (&self.service.access, &self.service.rules);
         let entries = access.rules();
         if entries.iter().all(|it| it.allow) || entries.iter().all(|it| !it.allow) {
             return Vec::new();
         }
-        let (mut deciding, mut outranked) = (BTreeSet::new(), BTreeMap::new());
-        for (tenant, sources) in tenants {
-            let sources = self.sources_in_service_ip_families(sources);
-            let parts = access.first_match_sources_per_rule(*tenant);
-            for ((position, entry), part) in entries.iter().enumerate().zip(&parts) {
-                if part.intersects(&sources) {
-                    deciding.insert(position);
-                    continue;
-                }
-                let wanted = entry.matching_sources(*tenant).intersection(&sources);
-                let mut others = parts.iter().zip(rules).filter(|_| !wanted.is_empty());
-                let opposite =
-                    others.find(|(part, by)| by.allows != entry.allow && part.intersects(&wanted));
-                outranked.extend(opposite.map(|(_, by)| (position, by)));
-            }
-        }
-        outranked.retain(|position, _| !deciding.contains(position));
-        let finding = |(position, by): (usize, &session::policy::RuleLabel)| {
-            let entry = rules.get(position)?.text.clone();
+        let families = [(self.families.0, true), (self.families.1, false)];
+        let senders = families.map(|(is_served, is_ipv4)| match is_served {
+            true => reach.senders.of_family(is_ipv4),
+            false => Node::NO_FLOWS,
+        });
+        let senders = diagrams.union(&senders);
+        // Denials decide first.
+        let deciding = entries.iter().enumerate().map(|(position, entry)| {
+            let (rank, flows) = match entry.allow {
+                true => (
+                    entries.len() + position,
+                    reach.conditions.of_entries(diagrams, [entry]),
+                ),
+                false => (
+                    position,
+                    reach.conditions.denied_at(diagrams, access, position),
+                ),
+            };
+            diagrams.restrict(Node::rule_leaf(rank, entry.allow), flows)
+        });
+        let deciding: Vec<_> = deciding.collect();
+        let deciding = diagrams.union(&deciding);
+        let mut deciders = |of: &[AccessRule]| -> BTreeSet<_> {
+            let flows = reach.conditions.of_entries(diagrams, of);
+            let flows = diagrams.restrict(senders, flows);
+            let ranks = diagrams.rules_within(deciding, flows).into_iter();
+            ranks.map(|it| it % entries.len()).collect()
+        };
+        let used = deciders(entries);
+        let unused = (0..entries.len()).filter(|it| !used.contains(it));
+        let finding = |position| {
+            let entry = labels.get(position)?;
+            let others = deciders(entries.get(position..=position)?).into_iter();
+            let mut others = others.filter_map(|it| labels.get(it));
             Some(PolicyFinding::ShadowedEntry {
                 service: self.service.name.clone(),
-                entry,
-                shadowed_by: by.text.clone(),
+                entry: entry.text.clone(),
+                shadowed_by: others.find(|it| it.allows != entry.allows)?.text.clone(),
             })
         };
-        outranked.into_iter().filter_map(finding).collect()
+        unused.filter_map(finding).collect()
     }
 }

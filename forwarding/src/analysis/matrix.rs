@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use session::policy::{RangeSet, address_from_key};
 use types::Giid;
 
-use super::classes::{all_addresses_of_family, lowest_value, partition_by_prefix};
-use super::diagram::Node;
-use super::difference::{changes_by_tenant, tenant_sources_of};
+use super::change_list::TenantSources;
+use super::classes::{all_addresses_of_family, partition_by_prefix};
+use super::diagram::{DecisionDiagrams, Node};
+use super::fields::{Field, lowest_value};
+use super::firewall::{DecidedRegion, Scope};
 use super::{
     AnalysisInput, ChangeKind, DeliveryTarget, FlowFormatter, PolicyAnalyzer, Reachability,
 };
@@ -60,88 +62,91 @@ impl PolicyAnalyzer {
         sources: &[Giid],
         formatter: &FlowFormatter,
     ) -> BTreeMap<(Giid, DestinationNetwork), NetworkAccess> {
-        let (hosts, tenants) = (reach.input.hosts_by_interface(), tenant_sources_of(reach));
-        let mut matrix = BTreeMap::new();
-        for source in sources
+        let (hosts, tenants) = (reach.input.hosts_by_interface(), TenantSources::of(reach));
+        let keys = sources
             .iter()
-            .filter_map(|it| reach.input.topology.by_giid(*it))
-        {
-            let flows = self.ingress_flows(reach, source.plan.giid);
-            for (&network, allowed) in &flows.allowed {
-                let targets = match network {
-                    DestinationNetwork::Interface(giid) if giid == source.plan.giid => continue,
-                    DestinationNetwork::Interface(giid) => hosts.get(&giid),
-                    DestinationNetwork::Peers | DestinationNetwork::Router => None,
-                };
-                let diagrams = &mut self.diagrams;
-                let addressed = targets.map_or(Node::NO_FLOWS, |it| diagrams.flows_to(it));
-                let addressed = diagrams.restrict(flows.all, addressed);
-                let addressed = diagrams.restrict_to_complement(addressed, flows.diverted);
-                let direct = allowed
-                    .get(&DeliveryTarget::UNTRANSLATED)
-                    .copied()
-                    .unwrap_or(Node::NO_FLOWS);
-                let is_full = addressed != Node::NO_FLOWS
-                    && diagrams.restrict_to_complement(addressed, direct) == Node::NO_FLOWS;
-                let denied = diagrams.restrict_to_complement(addressed, flows.delivered);
-                let mut describe = |by_target: &BTreeMap<DeliveryTarget, Node>| {
-                    let parts = by_target.iter().flat_map(|(target, flows)| {
-                        let group = (ChangeKind::Gains, &source.plan.name, *target);
-                        changes_by_tenant(diagrams, &tenants, group, *flows, MAX_EXAMPLES + 1)
+            .map(|it| reach.conditions.interfaces.of(Some(*it)));
+        let shown = keys.clone().map(|it| (it, it)).collect();
+        let scope = Scope::of_arriving(self.diagrams.flows_with(Field::Ingress, &shown));
+        let (regions, mut matrix) = (reach.decide(&mut self.diagrams, scope), BTreeMap::new());
+        for (&source, ingress) in sources.iter().zip(keys) {
+            self.diagrams.temporarily(|diagrams| {
+                let flows = IngressFlows::of(diagrams, &regions, ingress);
+                for (&network, allowed) in &flows.allowed {
+                    let targets = match network {
+                        DestinationNetwork::Interface(giid) if giid == source => continue,
+                        DestinationNetwork::Interface(giid) => hosts.get(&giid),
+                        DestinationNetwork::Peers | DestinationNetwork::Router => None,
+                    };
+                    let addressed = targets.map_or(Node::NO_FLOWS, |it| {
+                        diagrams.flows_with(Field::Destination, it)
                     });
-                    abbreviated(parts.map(|it| {
-                        format!(
-                            "{}: {}",
-                            formatter.describe_senders(&it),
-                            formatter.describe_traffic(&it)
-                        )
-                    }))
-                };
-                let access = if is_full {
-                    NetworkAccess::Full
-                } else {
-                    NetworkAccess::Partial {
-                        allowed: describe(allowed),
-                        denied: describe(&[(DeliveryTarget::UNTRANSLATED, denied)].into()),
-                    }
-                };
-                matrix.insert((source.plan.giid, network), access);
-            }
+                    let addressed = diagrams.restrict(flows.all, addressed);
+                    let addressed = diagrams.without(addressed, flows.diverted);
+                    let direct = allowed.get(&DeliveryTarget::UNTRANSLATED).copied();
+                    let missing = diagrams.without(addressed, direct.unwrap_or(Node::NO_FLOWS));
+                    let denied = diagrams.without(addressed, flows.delivered);
+                    let mut describe = |by_target: &BTreeMap<DeliveryTarget, Node>| {
+                        let parts = by_target.iter().flat_map(|(target, flows)| {
+                            let group = (ChangeKind::Gains, ingress, *target);
+                            tenants.changes(diagrams, group, *flows, MAX_EXAMPLES + 1)
+                        });
+                        abbreviated(parts.map(|it| {
+                            let senders = formatter.describe_senders(&it);
+                            format!("{senders}: {}", formatter.describe_traffic(&it))
+                        }))
+                    };
+                    let access = if !addressed.is_empty() && missing.is_empty() {
+                        NetworkAccess::Full
+                    } else {
+                        NetworkAccess::Partial {
+                            allowed: describe(allowed),
+                            denied: describe(&[(DeliveryTarget::UNTRANSLATED, denied)].into()),
+                        }
+                    };
+                    matrix.insert((source, network), access);
+                }
+            });
         }
         matrix
     }
+}
 
-    fn ingress_flows(&mut self, reach: &Reachability<'_>, ingress: Giid) -> IngressFlows {
-        let mut flows = IngressFlows {
-            all: Node::NO_FLOWS,
-            allowed: BTreeMap::new(),
-            delivered: Node::NO_FLOWS,
-            diverted: Node::NO_FLOWS,
-        };
-        let mut add =
-            |set: &mut Node, more| *set = self.diagrams.combine_by_first_match(&[*set, more]);
-        for (_, region) in reach
-            .regions()
-            .filter(|(sender, _)| sender.interface.plan.giid == ingress)
-        {
-            let (target, allowed) = (region.outcome.target, region.allowed_flows);
-            add(&mut flows.all, region.flows);
-            if allowed == Node::NO_FLOWS {
+impl IngressFlows {
+    fn of(diagrams: &mut DecisionDiagrams, regions: &[DecidedRegion], ingress: u128) -> Self {
+        let (mut all, mut delivered, mut diverted) = (Vec::new(), Vec::new(), Vec::new());
+        let mut by_network = BTreeMap::<_, BTreeMap<_, Node>>::new();
+        for region in regions {
+            let flows = diagrams.assume(region.flows, Field::Ingress, ingress);
+            all.push(flows);
+            let allowed = diagrams.restrict(flows, region.allowed);
+            let allowed = diagrams.assume(allowed, Field::Ingress, ingress);
+            if allowed.is_empty() {
                 continue;
             }
+            let target = region.outcome.target;
             let network = match region.outcome.egress {
                 _ if target.is_router() => DestinationNetwork::Router,
                 Some(egress) => DestinationNetwork::Interface(egress),
                 None => DestinationNetwork::Peers,
             };
-            let by_target = flows.allowed.entry(network).or_default();
-            add(by_target.entry(target).or_insert(Node::NO_FLOWS), allowed);
-            add(&mut flows.delivered, allowed);
+            let known = by_network
+                .entry(network)
+                .or_default()
+                .entry(target)
+                .or_insert(allowed);
+            *known = diagrams.union(&[*known, allowed]);
+            delivered.push(allowed);
             if network == DestinationNetwork::Peers || target != DeliveryTarget::UNTRANSLATED {
-                add(&mut flows.diverted, allowed);
+                diverted.push(allowed);
             }
         }
-        flows
+        Self {
+            all: diagrams.union(&all),
+            allowed: by_network,
+            delivered: diagrams.union(&delivered),
+            diverted: diagrams.union(&diverted),
+        }
     }
 }
 

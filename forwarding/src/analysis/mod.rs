@@ -1,40 +1,49 @@
 //! Computes which flows a plan allows, without a running data plane.
 //!
-//! Addresses and ports are divided into classes within which services and routes give one result. The pipeline's own decision
-//! function routes one flow of each class. Firewall rules and access policies are then applied to whole sets of flows, which are
-//! stored as decision diagrams. All paths count as live, so a flow can have several.
+//! Senders, addresses and ports are divided into classes within which services and routes give one result. The pipeline's own
+//! decision function routes one flow of each class. Firewall rules and access policies are then applied to whole sets of flows,
+//! which are stored as decision diagrams, and only to the flows that a question concerns. All paths count as live, so a flow
+//! can have several.
 
+mod address_order;
 mod assertion;
+mod change_list;
+mod changed_scope;
 mod classes;
+mod conditions;
 mod denials;
 mod describe;
 mod destination_nat;
 mod diagram;
 mod difference;
 mod fail_closed;
+mod fields;
 mod findings;
+mod firewall;
 mod matrix;
 mod nat_rules;
 mod overruled;
 mod reach;
+mod router;
+mod senders;
 mod sessions;
 mod source_nat;
 mod target;
-mod tunnels;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use session::policy::{RangeSet, ServiceAccessList};
-use types::Giid;
+use types::{Giid, Name};
 
 use crate::model::plan::Topology;
 use crate::model::routing::Routing;
 use crate::pipeline::ForwardingDecider;
 
-pub use assertion::{AssertionResult, Counterexample, ExpectedDelivery};
+pub use assertion::{Assertion, AssertionResult, Counterexample, ExpectedDelivery};
+pub use change_list::{AccessChange, ChangeKind};
 pub use describe::FlowFormatter;
-pub use diagram::FlowRanges;
-pub use difference::{AccessChange, ChangeKind};
+pub use fields::FlowRanges;
 pub use findings::PolicyFinding;
 pub use matrix::{DestinationNetwork, NetworkAccess};
 pub use overruled::Restriction;
@@ -70,7 +79,7 @@ pub struct RouterHostedService {
     /// The service's protocols and ports, as transport keys.
     pub protocols_and_ports: RangeSet,
     /// The ingress interfaces on which the service is offered.
-    pub interfaces: RangeSet,
+    pub interfaces: Arc<RangeSet>,
     /// Whether later services may use this service's ports on the interfaces on which it is not offered. If not, the
     /// ports are closed there.
     pub allows_port_reuse_on_other_interfaces: bool,
@@ -82,6 +91,7 @@ pub struct RouterHostedService {
 #[derive(Debug, Default)]
 pub struct PolicyAnalyzer {
     diagrams: diagram::DecisionDiagrams,
+    interface_keys: ahash::HashMap<Name, u128>,
 }
 
 impl AnalysisInput {
@@ -102,6 +112,46 @@ impl AnalysisInput {
 }
 
 impl PolicyAnalyzer {
+    /// Creates an analyzer that stores each large address set of `inputs` once, however many rules name it.
+    pub fn new(inputs: &[&AnalysisInput]) -> Self {
+        let (mut conditions, mut others) = (Vec::new(), Vec::new());
+        for input in inputs {
+            let policy = input.decider().policy();
+            conditions.extend(policy.firewall().rules().iter().map(|it| &it.conditions));
+            conditions.extend(
+                policy
+                    .source_nat_rules()
+                    .rules()
+                    .iter()
+                    .map(|it| &it.conditions),
+            );
+            conditions.extend(
+                policy
+                    .redirect_rules()
+                    .rules()
+                    .iter()
+                    .map(|it| &it.conditions),
+            );
+            conditions.extend(
+                policy
+                    .destination_nat_rules()
+                    .rules()
+                    .iter()
+                    .map(|it| &it.conditions),
+            );
+            others.extend([input.non_host_addresses(), input.internal_addresses()]);
+        }
+        let fields = conditions
+            .iter()
+            .flat_map(|it| [&it.source, &it.destination]);
+        let named = fields.flat_map(|it| it.include.iter().chain(&it.exclude));
+        let order = address_order::AddressOrder::new(named.map(|it| &**it).chain(&others));
+        Self {
+            diagrams: diagram::DecisionDiagrams::new(order),
+            ..Self::default()
+        }
+    }
+
     /// Whether the analysis has reached its limit on time and memory. If so, all results computed since this method
     /// last returned `false` are incomplete.
     pub const fn is_work_limit_reached(&self) -> bool {

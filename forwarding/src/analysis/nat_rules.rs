@@ -3,31 +3,51 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use session::policy::{
-    NatRule, RangeSet, RedirectAction, SourceNatAddress, interface_key, match_values_of_protocol,
-    transport_key,
+    NatRule, RangeSet, RedirectAction, SourceNatAddress, match_values_of_protocol, transport_key,
 };
 use types::{FlowKey, Giid, Name, Protocol};
 
-use super::assertion::example_flow;
+use super::AnalysisInput;
 use super::classes::{
-    EquivalentSenders, all_addresses_of_family, flow_key, protocol_and_port_of_value,
-    valid_protocols_and_ports,
+    all_addresses_of_family, flow_key, protocol_and_port_of_value, valid_protocols_and_ports,
 };
-use super::diagram::Node;
-use super::reach::{ReachabilityBuilder, RoutingOutcome};
+use super::conditions::Conditions;
+use super::diagram::{DecisionDiagrams, Node};
+use super::fields::Field;
+use super::reach::{ReachabilityBuilder, Region, RoutingOutcome};
+use super::senders::EquivalentSenders;
 use super::source_nat::{EgressAndDefaultTranslation, SourceTranslation};
-use super::target::{DeliveryTarget, transports_before_nat};
+use super::target::DeliveryTarget;
 use crate::pipeline::ServiceAndEgress;
 
 /// The cache key for the set of flows that are not dropped for lack of a source NAT address.
 ///
-/// It holds the sender's interface and tenant, the delivery target, the egress interface, and two flags: whether source
-/// address selection succeeds without a NAT rule, and whether it succeeds with a rule that names no address.
-pub(super) type SourceNatCacheKey<'a> = (Giid, Option<&'a Name>, DeliveryTarget, Giid, [bool; 2]);
+/// It holds the delivery target, the egress interface, and two flags: whether source address selection succeeds without
+/// a NAT rule, and whether it succeeds with a rule that names no address.
+pub(super) type SourceNatCacheKey = (DeliveryTarget, Giid, [bool; 2]);
 
 /// For a redirect rule's number and a port of the router: the ingress interfaces on which the rule takes flows to that
 /// port although no service is offered there, each with whether the flows are IPv4.
 pub(super) type UnservedRedirects = BTreeMap<(u32, u16), BTreeSet<(Name, bool)>>;
+
+impl AnalysisInput {
+    /// Maps flows to their first `source-nat` or `no-nat` rule. A leaf allows flows unless its rule needs an address of
+    /// the egress interface.
+    pub(super) fn first_source_nat_match(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        conditions: &Conditions<'_>,
+    ) -> Node {
+        let rules = self.decider().policy().source_nat_rules().rules().iter();
+        let nodes = rules.enumerate().map(|(position, rule)| {
+            let leaf = Node::rule_leaf(position, rule.action.address != SourceNatAddress::Egress);
+            let matching = conditions.matching(diagrams, &rule.conditions);
+            diagrams.restrict(leaf, matching)
+        });
+        let nodes: Vec<_> = nodes.collect();
+        diagrams.union(&nodes)
+    }
+}
 
 impl<'a> ReachabilityBuilder<'a, '_> {
     /// The egress and default source translation of the flow `key`, if the analysis keeps its path `delivery` apart.
@@ -65,11 +85,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             source.is_ok()
         };
         let (rules, by_default) = (decider.policy().source_nat_rules().rules(), works(None));
-        let default = if by_default {
-            Node::ALL
-        } else {
-            Node::NO_FLOWS
-        };
+        let default = Node::all_if(by_default);
         if rules.is_empty() {
             return default;
         }
@@ -77,72 +93,65 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         if by_default && by_egress {
             return Node::ALL;
         }
-        let cached = (
-            ingress,
-            sender.tenant,
-            target,
-            exit,
-            [by_default, by_egress],
-        );
-        *self.source_nat_flow_cache.entry(cached).or_insert_with(|| {
-            let applicable = rules.iter().filter(|it| {
-                it.conditions.matches_sender(ingress, sender.tenant)
-                    && it.conditions.egress.matches(interface_key(Some(exit)))
-            });
-            let nodes = applicable.map(|rule| {
-                let leaf = Node::rule_leaf(
-                    0,
-                    by_egress || rule.action.address != SourceNatAddress::Egress,
-                );
-                target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
-            });
-            let nodes: Vec<_> = nodes.collect();
-            let first = self.diagrams.combine_by_first_match(&nodes);
-            self.diagrams.allowed_flows(first, default)
+        let first = *self.caches.source_nat_rules.get_or_insert_with(|| {
+            self.input
+                .first_source_nat_match(self.diagrams, self.conditions)
+        });
+        let cached = (target, exit, [by_default, by_egress]);
+        *self.caches.source_nat.entry(cached).or_insert_with(|| {
+            let first = target.before_nat(self.diagrams, first);
+            let exit = self.conditions.interfaces.of(Some(exit));
+            let first = self.diagrams.assume(first, Field::Egress, exit);
+            // Every rule then works, and the default does not.
+            if by_egress {
+                self.diagrams.restrict(Node::ALL, first)
+            } else {
+                self.diagrams.permitted(first, default)
+            }
         })
     }
 
-    /// The flows of `sender` that NAT rules redirect to the router, in disjoint sets with their outcomes.
-    pub(super) fn redirected_flows(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-    ) -> Vec<(RoutingOutcome, Node)> {
+    /// The flows of any sender to the addresses of one family but `excluded`.
+    pub(super) fn flows_to_all_but(&mut self, excluded: &RangeSet, is_ipv4: bool) -> Node {
+        let transports = valid_protocols_and_ports(is_ipv4);
+        let transports = self.diagrams.flows_with(Field::Transport, &transports);
+        let destinations = all_addresses_of_family(is_ipv4).difference(excluded);
+        self.diagrams
+            .select(Field::Destination, &destinations, transports)
+    }
+
+    pub(super) fn add_redirected_flows(&mut self) {
         let rules = self.input.decider().policy().redirect_rules().rules();
         if rules.is_empty() {
-            return Vec::new();
+            return;
         }
-        let is_ipv4 = sender.sample_address.is_ipv4();
-        let hosts = all_addresses_of_family(is_ipv4).difference(&self.input.non_host_addresses());
-        let ports = RangeSet::from((1, u16::MAX.into()));
-        let sets = [
-            &hosts,
-            &valid_protocols_and_ports(is_ipv4),
-            &sender.sources,
-            &ports,
-        ];
-        let mut rest = self
-            .diagrams
-            .diagram_for_field_sets(sets.map(Some), Node::ALL);
-        let (ingress, mut all) = (sender.interface.plan.giid, Vec::new());
+        let non_hosts = self.input.non_host_addresses();
+        let [ipv4, ipv6] = [true, false].map(|it| self.flows_to_all_but(&non_hosts, it));
+        let mut rest = Node::ALL;
         for rule in rules {
-            if !rule.conditions.matches_sender(ingress, sender.tenant) {
-                continue;
-            }
-            let on_arrival = DeliveryTarget::UNTRANSLATED;
-            let matching =
-                on_arrival.matching_flows_diagram(self.diagrams, &rule.conditions, Node::ALL);
-            let flows = self.diagrams.restrict(rest, matching);
-            rest = self.diagrams.restrict_to_complement(rest, matching);
-            let outcomes = self.redirect_outcomes(sender, rule.action.port);
-            self.record_unserved_redirect(sender, (rule, flows), &outcomes);
-            for (outcome, transports) in outcomes {
-                let sets = [None, Some(&transports), None, None];
-                let part = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
-                all.push((outcome, self.diagrams.restrict(flows, part)));
+            let matching = self
+                .conditions
+                .matching_on_arrival(self.diagrams, &rule.conditions);
+            let first = self.diagrams.restrict(rest, matching);
+            rest = self.diagrams.without(rest, matching);
+            let [ipv4, ipv6] = [ipv4, ipv6].map(|it| self.diagrams.restrict(first, it));
+            for sender in &self.senders.classes {
+                let addressed = if sender.sample_address.is_ipv4() {
+                    ipv4
+                } else {
+                    ipv6
+                };
+                let flows = self.diagrams.restrict(addressed, sender.flows);
+                if flows.is_empty() {
+                    continue;
+                }
+                let regions = self.redirect_regions(sender, rule.action.port);
+                self.record_unserved_redirect(sender, (rule, flows), &regions);
+                for region in regions {
+                    self.add(region, flows);
+                }
             }
         }
-        all.retain(|(_, flows)| *flows != Node::NO_FLOWS);
-        all
     }
 
     /// Records a port to which `rule` redirects some of `flows`, if the router serves none of the rule's protocols there.
@@ -150,7 +159,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         &mut self,
         sender: &EquivalentSenders<'a>,
         (rule, flows): (&NatRule<RedirectAction>, Node),
-        outcomes: &[(RoutingOutcome, RangeSet)],
+        regions: &[Region],
     ) {
         let (interface, source) = (sender.interface, sender.sample_address);
         let key = flow_key(source, source, 0);
@@ -164,16 +173,18 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         if is_spoofed || interface.redirect_target_address(source).is_none() {
             return;
         }
-        let served = outcomes.iter().filter(|(it, _)| it.is_deliverable);
-        let served: RangeSet = served.flat_map(|(_, it)| it.ranges()).copied().collect();
+        let served = regions.iter().filter(|it| it.outcome.is_deliverable);
+        let served = self
+            .diagrams
+            .union(&served.map(|it| it.flows).collect::<Vec<_>>());
+        let served = self.diagrams.values_of(served, Field::Transport);
         let served = served.intersection(&rule.conditions.transport.to_set());
         // A rule without a protocol names TCP and UDP, and a service such as NTP has only one of them.
         let served = same_ports_in_tcp_and_udp(&served);
-        let sets = [None, Some(&served), None, None];
-        let served = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
-        let dropped = self.diagrams.restrict_to_complement(flows, served);
-        if let Some([_, transport, ..]) = example_flow(self.diagrams, dropped) {
-            let (_, original_port) = protocol_and_port_of_value(transport);
+        let served = self.diagrams.flows_with(Field::Transport, &served);
+        let dropped = self.diagrams.without(flows, served);
+        if let Some(flow) = self.diagrams.example_flow(dropped) {
+            let (_, original_port) = protocol_and_port_of_value(flow.transport);
             let port = rule.action.port.unwrap_or(original_port);
             let ingresses = self.unserved_redirects.entry((rule.number, port));
             let ingress = (interface.plan.name.clone(), source.is_ipv4());
@@ -181,34 +192,35 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         }
     }
 
-    /// The outcomes of the flows of `sender` that are redirected to `port`, each with its transports on arrival.
-    fn redirect_outcomes(
+    /// Divides the flows of `sender` that are redirected to `port` by their outcome.
+    fn redirect_regions(
         &mut self,
         sender: &EquivalentSenders<'a>,
         port: Option<u16>,
-    ) -> Vec<(RoutingOutcome, RangeSet)> {
+    ) -> Vec<Region> {
         let address = sender
             .interface
             .redirect_target_address(sender.sample_address);
         let own = address.and_then(|it| self.input.topology.own_address(it));
         let Some((address, own)) = address.zip(own) else {
-            let dropped = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
-            return vec![(dropped, RangeSet::all())];
+            let outcome = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
+            return vec![Region {
+                outcome,
+                flows: Node::ALL,
+            }];
         };
-        let keys = |protocol| match port {
-            Some(port) => (transport_key(protocol, port), transport_key(protocol, port)),
-            None => match_values_of_protocol(protocol),
-        };
-        let translated = [Protocol::TCP, Protocol::UDP]
-            .map(keys)
-            .into_iter()
-            .collect();
-        let mut all = Vec::new();
-        self.add_router_address(sender, (address, own), translated, |mut outcome, keys| {
+        let ported = [Protocol::TCP, Protocol::UDP].map(match_values_of_protocol);
+        let ported = self.diagrams.select(
+            Field::Transport,
+            &ported.into_iter().collect(),
+            sender.flows,
+        );
+        let mut all = self.router_regions(address, own);
+        for Region { outcome, flows } in &mut all {
             outcome.target = DeliveryTarget::Redirected(address, port);
-            let arriving = port.map_or_else(|| keys.clone(), |it| transports_before_nat(keys, it));
-            all.push((outcome, arriving));
-        });
+            *flows = self.diagrams.restrict(ported, *flows);
+            *flows = outcome.target.before_nat(self.diagrams, *flows);
+        }
         all
     }
 }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use session::policy::{FirewallRule, RuleLabel, ServiceAccessList};
+use session::policy::{RuleLabel, ServiceAccessList};
 use types::Name;
 
-use super::assertion::{build_counterexample, example_flow};
-use super::classes::EquivalentSenders;
-use super::diagram::Node;
-use super::reach::{FlowsWithSameOutcome, Reachability};
-use super::target::DeliveryTarget;
+use super::conditions::Conditions;
+use super::diagram::{DecisionDiagrams, Node};
+use super::firewall::{DecidedRegion, RuleFlows, Scope};
+use super::reach::Reachability;
 use super::{Counterexample, PolicyAnalyzer};
 
 /// Why a flow is refused although a rule or an entry seems to allow it.
@@ -41,47 +40,53 @@ impl PolicyAnalyzer {
         reach: &Reachability<'_>,
         limit: usize,
     ) -> Vec<(Restriction, Counterexample)> {
-        let rules = reach.input.decider().policy().firewall().rules().iter();
-        let is_special = |it: &FirewallRule| it.is_rate_limit() || it.public_views() != [false; 2];
-        let mut rules: Vec<_> = rules.enumerate().filter(|(_, it)| is_special(it)).collect();
-        rules.retain(|(_, it)| !it.is_rate_limit() || !self.limits_a_forward(reach, it));
-        let mut all = BTreeMap::new();
-        for (sender, region) in reach.regions().filter(|it| it.1.outcome.is_deliverable) {
-            let mut parts = self.denied_flows(reach, sender, region);
-            let matched = self.diagrams.restrict(region.rules, region.flows);
-            let deciding = self.diagrams.rule_positions_in_leaves(vec![matched]);
-            for &(position, rule) in &rules {
-                if rule.is_rate_limit() || deciding.contains(&position) {
-                    parts.push(self.flows_lost_to_rule(sender, region, (position, rule)));
-                }
+        let (diagrams, rules) = (&mut self.diagrams, &reach.firewall.0);
+        let regions = reach.decide(diagrams, Scope::ALL);
+        let mut limits: Vec<_> = rules.iter().enumerate().collect();
+        limits
+            .retain(|(_, it)| it.rule.is_rate_limit() && !it.limits_a_forward(diagrams, &regions));
+        let lists = reach.mixed_access_lists.iter();
+        let outranked = lists.map(|it| reach.conditions.outranked_entries(diagrams, it));
+        let (outranked, mut all) = (outranked.collect::<Vec<_>>(), BTreeMap::new());
+        for region in regions.iter().filter(|it| it.outcome.is_deliverable) {
+            let mut parts = region.denied_flows(diagrams, reach);
+            let entries = region.outcome.mixed_access.and_then(|it| outranked.get(it));
+            for (restriction, flows) in entries.into_iter().flatten() {
+                parts.push((restriction.clone(), diagrams.without(*flows, region.rules)));
+            }
+            parts.extend(
+                limits
+                    .iter()
+                    .map(|it| region.flows_lost_to_limit(diagrams, *it)),
+            );
+            if region.outcome.target.is_forwarded() {
+                let deciding = diagrams
+                    .rules_within(region.rules, region.flows)
+                    .into_iter();
+                let deciding = deciding.filter_map(|it| Some((it, rules.get(it)?)));
+                parts.extend(deciding.map(|it| region.flows_lost_to_public_view(diagrams, it)));
             }
             for (restriction, flows) in parts {
-                let mut rest = self.diagrams.restrict(region.flows, flows);
-                rest = self
-                    .diagrams
-                    .restrict_to_complement(rest, region.allowed_flows);
-                while let Some(flow) =
-                    example_flow(&self.diagrams, rest).filter(|_| all.len() < limit)
+                let refused = diagrams.without(flows, region.allowed);
+                let mut rest = diagrams.restrict(region.flows, refused);
+                while all.len() < limit
+                    && let Some(flow) = diagrams.example_flow(rest)
+                    && let Some(example) = reach.describe_example(diagrams, region, flow)
                 {
-                    let rule = self
-                        .diagrams
-                        .evaluate(region.rules, flow)
-                        .firewall_rule_position();
-                    let example = build_counterexample(reach, (sender, region), flow, rule);
+                    let rule = diagrams.evaluate(region.rules, flow).rule_position();
                     let is_limit = matches!(restriction, Restriction::RateLimit(_));
                     let service = example.service.clone().filter(|_| rule.is_none());
                     let overruled = (!is_limit).then_some((rule, service));
                     all.entry((restriction.clone(), overruled))
                         .or_insert(example);
-                    let same = self
-                        .diagrams
-                        .flows_of_rules(region.rules, &|it| Some(it) == rule);
                     rest = match rule {
-                        Some(_) if !self.is_work_limit_reached() => {
-                            self.diagrams.restrict_to_complement(rest, same)
+                        _ if is_limit || diagrams.is_work_limit_reached() => Node::NO_FLOWS,
+                        Some(_) => {
+                            let same =
+                                diagrams.flows_of_rules(region.rules, &|it| Some(it) == rule);
+                            diagrams.without(rest, same)
                         }
-                        Some(_) => Node::NO_FLOWS,
-                        None => self.diagrams.restrict(rest, region.rules),
+                        None => diagrams.restrict(rest, region.rules),
                     };
                 }
             }
@@ -90,105 +95,90 @@ impl PolicyAnalyzer {
             .map(|((restriction, ..), it)| (restriction, it))
             .collect()
     }
+}
 
-    /// Whether `rule` matches allowed flows with destination NAT. Such a limit is not meant to admit other flows.
-    fn limits_a_forward(&mut self, reach: &Reachability<'_>, rule: &FirewallRule) -> bool {
-        reach.regions().any(|(sender, region)| {
-            let target = region.outcome.target;
-            if target.is_router() || target == DeliveryTarget::UNTRANSLATED {
-                return false;
-            }
-            let flows = region.flows_matching_rule(&mut self.diagrams, sender, rule);
-            self.diagrams.restrict(flows, region.allowed_flows) != Node::NO_FLOWS
+impl RuleFlows<'_> {
+    /// Whether the rule matches allowed flows with destination NAT. Such a limit is not meant to admit other flows.
+    fn limits_a_forward(&self, diagrams: &mut DecisionDiagrams, regions: &[DecidedRegion]) -> bool {
+        let mut forwards = regions.iter().filter(|it| it.outcome.target.is_forwarded());
+        forwards.any(|region| {
+            let flows = region.flows_matching(diagrams, self);
+            diagrams.overlaps(flows, region.allowed)
         })
-    }
-
-    fn denied_flows(
-        &mut self,
-        reach: &Reachability<'_>,
-        sender: &EquivalentSenders<'_>,
-        region: &FlowsWithSameOutcome,
-    ) -> Vec<(Restriction, Node)> {
-        let (diagrams, outcome) = (&mut self.diagrams, region.outcome);
-        let matched = diagrams.restrict(region.rules, region.flows);
-        let intended = diagrams.allowed_flows(matched, outcome.allowed_by_default);
-        let mut all = Vec::new();
-        for denial in reach.denial_lists.get(outcome.denials) {
-            let held = denial.held_flows(diagrams, matched);
-            let entry = denial.entry.clone();
-            let restriction = entry.map_or(Restriction::HostService, |it| {
-                Restriction::Service(it.0, it.1)
-            });
-            all.push((restriction, diagrams.restrict(intended, held)));
-        }
-        let without_rule = diagrams.restrict_to_complement(region.flows, matched);
-        let inner = diagrams.restrict(without_rule, outcome.kept_from_inner_network);
-        all.push((Restriction::InnerNetwork, inner));
-        let access = outcome
-            .mixed_access
-            .and_then(|it| reach.mixed_access_lists.get(it));
-        for (restriction, sources) in access
-            .into_iter()
-            .flat_map(|it| outranked_entries(it, sender))
-        {
-            let flows = diagrams.flows_from(&sources);
-            all.push((restriction, diagrams.restrict(without_rule, flows)));
-        }
-        all
-    }
-
-    /// The flows of `region` that a rate limit matches first, or that `rule` refuses only by their public destination.
-    fn flows_lost_to_rule(
-        &mut self,
-        sender: &EquivalentSenders<'_>,
-        region: &FlowsWithSameOutcome,
-        (position, rule): (usize, &FirewallRule),
-    ) -> (Restriction, Node) {
-        let (diagrams, target) = (&mut self.diagrams, region.outcome.target);
-        let restriction = Restriction::PublicDestination(rule.number);
-        if !rule.is_rate_limit() && (target.is_router() || target == DeliveryTarget::UNTRANSLATED) {
-            return (restriction, Node::NO_FLOWS);
-        }
-        let matching = region.matching_flows_diagram(diagrams, sender, (&rule.conditions, target));
-        if rule.is_rate_limit() {
-            let rules = diagrams.restrict(region.rules, matching);
-            let earlier = diagrams.flows_of_rules(rules, &|it| it < position);
-            let flows = diagrams.restrict_to_complement(matching, earlier);
-            return (Restriction::RateLimit(rule.number), flows);
-        }
-        let by_any_view = region.flows_matching_rule(diagrams, sender, rule);
-        let rules = diagrams.restrict(region.rules, by_any_view);
-        let decided = diagrams.flows_of_rules(rules, &|it| it == position);
-        (
-            restriction,
-            diagrams.restrict_to_complement(decided, matching),
-        )
     }
 }
 
-/// The sources that a more specific `allow` entry of `access` matches, and that a `deny` entry still refuses.
-fn outranked_entries(
-    access: &ServiceAccessList,
-    sender: &EquivalentSenders<'_>,
-) -> Vec<(Restriction, session::policy::RangeSet)> {
-    let (mut all, mut rest) = (Vec::new(), sender.sources.clone());
-    let text = |it| RuleLabel::from_access_rule(&Name::from("any"), it).text;
-    for entry in access.rules() {
-        let sources = entry.matching_sources(sender.tenant).intersection(&rest);
-        if sources.is_empty() {
-            continue;
+impl DecidedRegion {
+    fn denied_flows(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        reach: &Reachability<'_>,
+    ) -> Vec<(Restriction, Node)> {
+        let intended = diagrams.permitted(self.rules, self.outcome.allowed_by_default);
+        let mut all = Vec::new();
+        for (denial, held) in reach.denials.get(self.outcome.denials).zip(&self.held) {
+            let restriction = denial.entry().map_or(Restriction::HostService, |it| {
+                Restriction::Service(it.0.clone(), it.1.clone())
+            });
+            all.push((restriction, diagrams.restrict(intended, *held)));
         }
-        rest = rest.difference(&sources);
-        for position in access.denials().filter(|_| entry.allow) {
-            let denied = access.sources_denied_at(position, sender.tenant);
-            all.extend(access.rules().get(position).map(|denial| {
-                let (allow, deny) = (text(entry), text(denial));
-                (
-                    Restriction::Entry { allow, deny },
-                    denied.intersection(&sources),
-                )
-            }));
-        }
+        let inner = diagrams.without(self.outcome.kept_from_inner_network, self.rules);
+        all.push((Restriction::InnerNetwork, inner));
+        all
     }
-    all
+
+    /// The flows that the rate limit at `position` matches first.
+    fn flows_lost_to_limit(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        (position, limit): (usize, &RuleFlows<'_>),
+    ) -> (Restriction, Node) {
+        let matching = self.flows_translated_into(diagrams, limit.matching);
+        let rules = diagrams.restrict(self.rules, matching);
+        let earlier = diagrams.flows_of_rules(rules, &|it| it < position);
+        let flows = diagrams.without(matching, earlier);
+        (Restriction::RateLimit(limit.rule.number), flows)
+    }
+
+    /// The flows that the rule at `position` refuses only by their public destination.
+    fn flows_lost_to_public_view(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        (position, rule): (usize, &RuleFlows<'_>),
+    ) -> (Restriction, Node) {
+        let matching = self.flows_translated_into(diagrams, rule.matching);
+        let decided = diagrams.flows_of_rules(self.rules, &|it| it == position);
+        let flows = diagrams.without(decided, matching);
+        (Restriction::PublicDestination(rule.rule.number), flows)
+    }
+}
+
+impl Conditions<'_> {
+    /// The flows that a more specific `allow` entry of `access` matches, and that a `deny` entry still refuses.
+    fn outranked_entries(
+        &self,
+        diagrams: &mut DecisionDiagrams,
+        access: &ServiceAccessList,
+    ) -> Vec<(Restriction, Node)> {
+        let entries = access.rules();
+        let specific = entries.iter().enumerate().map(|(position, entry)| {
+            let flows = self.of_entries(diagrams, [entry]);
+            diagrams.restrict(Node::rule_leaf(position, entry.allow), flows)
+        });
+        let specific: Vec<_> = specific.collect();
+        let (specific, mut all) = (diagrams.union(&specific), Vec::new());
+        let text = |it| RuleLabel::from_access_rule(&Name::from("any"), it).text;
+        for (position, denial) in entries.iter().enumerate().filter(|it| !it.1.allow) {
+            let denied = self.denied_at(diagrams, access, position);
+            let first = diagrams.restrict(specific, denied);
+            for position in diagrams.rules_within(first, Node::ALL) {
+                if let Some(entry) = entries.get(position).filter(|it| it.allow) {
+                    let (allow, deny) = (text(entry), text(denial));
+                    let flows = diagrams.flows_of_rules(first, &|it| it == position);
+                    all.push((Restriction::Entry { allow, deny }, flows));
+                }
+            }
+        }
+        all
+    }
 }

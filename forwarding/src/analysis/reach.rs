@@ -1,4 +1,4 @@
-//! Divides all flows of a site into regions with one path, and computes which flows of each region are allowed.
+//! Divides all flows of a site into regions with one result of service selection and routing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -6,52 +6,48 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::ServiceRouting;
 use session::policy::{
-    Action, Classification, FirewallRule, FlowMatch, Range, RangeSet, Service, ServiceAccessList,
-    SourceNatAddress, interface_key, match_values_of_protocol,
+    Classification, RangeSet, Service, ServiceAccessList, ServiceMatch, SourceNatAddress,
 };
-use types::{DropReason, FlowKey, Giid, Name, Protocol};
+use types::{DropReason, FlowKey, Giid, Name};
 
-use super::classes::{
-    EquivalentDestinations, EquivalentSenders, flow_key, lowest_value, service_routes,
-};
+use super::classes::{EquivalentDestinations, flow_key, service_routes};
+use super::conditions::{Conditions, InterfaceKeys};
 use super::denials::{DenialListId, DenialLists};
 use super::diagram::{DecisionDiagrams, Node};
+use super::fields::{Field, lowest_value};
 use super::findings::ServiceFacts;
+use super::firewall::FirewallFlows;
 use super::nat_rules::{SourceNatCacheKey, UnservedRedirects};
+use super::senders::{EquivalentSenders, GroupParts, Senders};
 use super::source_nat::EgressAndDefaultTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
 use super::{AnalysisInput, PolicyAnalyzer, RouterHostedService};
-use crate::model::plan::{AddressKind, OwnAddress};
 use crate::pipeline::ServiceAndEgress;
 
-const WORK_STEPS_PER_FLOW_CLASS: usize = 4;
+const STEPS_PER_SERVICE: usize = 40;
+const STEPS_PER_PATH: usize = 80;
 
-/// The analysis result for one node: the outcome of every possible flow, and whether policy allows it.
+/// The routed flows of one node, and its policy as sets of flows.
 #[derive(Debug)]
 pub struct Reachability<'a> {
     pub(super) input: &'a AnalysisInput,
-    pub(super) senders: Vec<EquivalentSenders<'a>>,
-    /// The addresses that are routed to internal networks.
-    pub(super) internal_addresses: RangeSet,
-    /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
-    pub(super) regions: Vec<FlowsWithSameOutcome>,
+    pub(super) senders: Senders<'a>,
+    pub(super) conditions: Conditions<'a>,
+    pub(super) firewall: FirewallFlows<'a>,
+    /// All flows, by outcome. A flow with several paths is in several regions.
+    pub(super) regions: Vec<Region>,
     pub(super) service_facts: ServiceFacts<'a>,
     pub(super) unserved_redirects: UnservedRedirects,
-    pub(super) denial_lists: DenialLists<'a>,
+    pub(super) denials: DenialLists<'a>,
     /// The access policies that have `deny` entries.
     pub(super) mixed_access_lists: Vec<&'a ServiceAccessList>,
 }
 
+/// Flows of any senders that have the same outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FlowsWithSameOutcome {
-    /// The index of the region's sender class in [`Reachability::senders`].
-    pub(super) sender_index: usize,
+pub(super) struct Region {
     pub(super) outcome: RoutingOutcome,
     pub(super) flows: Node,
-    /// A diagram that maps each flow to its first matching firewall rule.
-    pub(super) rules: Node,
-    /// The part of `flows` that is delivered.
-    pub(super) allowed_flows: Node,
 }
 
 /// The result of service selection and routing for a flow, before firewall rules apply.
@@ -74,9 +70,6 @@ pub(super) struct RoutingOutcome {
     pub(super) kept_from_inner_network: Node,
     /// Keeps the flows of different services apart where a restriction applies, so that each service is reported.
     restricted_service: Option<*const Service>,
-    /// The flows, within a class of equivalent flows, to which this outcome applies. NAT rules can give the rest of the
-    /// class a different outcome.
-    pub(super) scope: Node,
 }
 
 impl RoutingOutcome {
@@ -101,38 +94,47 @@ impl RoutingOutcome {
             denials: None,
             kept_from_inner_network: Node::NO_FLOWS,
             restricted_service: None,
-            scope: Node::ALL,
         }
     }
 }
 
-/// Destination address ranges, grouped by routing outcome and then by set of protocols and ports.
-type DestinationRangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
-
-type AccessCacheKey<'a> = (*const ServiceAccessList, Option<&'a Name>);
-
 pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) input: &'a AnalysisInput,
     pub(super) diagrams: &'d mut DecisionDiagrams,
-    pub(super) source_nat_flow_cache: HashMap<SourceNatCacheKey<'a>, Node>,
+    pub(super) senders: &'d Senders<'a>,
+    pub(super) conditions: &'d Conditions<'a>,
+    pub(super) firewall: &'d FirewallFlows<'a>,
     /// The argument `rule_egresses` of [`PolicyAnalyzer::analyze_source_nat`].
     pub(super) rule_egresses: Option<&'d BTreeSet<Name>>,
-    pub(super) unserved_redirects: UnservedRedirects,
     /// The flows that look like replies of a local server of an encrypted service.
     pub(super) encrypted_replies: Node,
-    pub(super) denial_lists: DenialLists<'a>,
-    mixed_access_lists: Vec<&'a ServiceAccessList>,
+    pub(super) private_sources: Node,
     has_egress_conditions: bool,
-    local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
-    /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
-    access_cache: HashMap<AccessCacheKey<'a>, (Node, Option<usize>)>,
-    /// A cache of first-match rule diagrams, keyed by delivery target and the positions of the applicable rules.
-    rule_cache: HashMap<(DeliveryTarget, Vec<usize>), Node>,
+    pub(super) local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
+    pub(super) caches: Caches,
+    pub(super) unserved_redirects: UnservedRedirects,
+    pub(super) denials: DenialLists<'a>,
+    mixed_access_lists: Vec<&'a ServiceAccessList>,
     service_facts: ServiceFacts<'a>,
+    /// The parts of each region that are known so far.
+    regions: BTreeMap<RoutingOutcome, Vec<Node>>,
+}
+
+#[derive(Default)]
+pub(super) struct Caches {
+    /// The flows that an access policy allows, and its index among those with `deny` entries.
+    access: HashMap<*const ServiceAccessList, (Node, Option<usize>)>,
+    /// The parts of a group of senders, by its index and the egress interfaces.
+    parts: HashMap<(usize, Vec<Giid>), GroupParts>,
+    /// The flows that arrive on the interfaces of a router's service.
+    pub(super) offered: HashMap<*const RangeSet, Node>,
+    pub(super) source_nat: HashMap<SourceNatCacheKey, Node>,
+    /// Maps flows to their first `source-nat` or `no-nat` rule.
+    pub(super) source_nat_rules: Option<Node>,
 }
 
 impl PolicyAnalyzer {
-    /// Computes the outcome of every possible flow through the node `input`, and which flows are allowed.
+    /// Routes every possible flow through the node `input`.
     pub fn analyze<'a>(&mut self, input: &'a AnalysisInput) -> Reachability<'a> {
         self.analyze_source_nat(input, None)
     }
@@ -144,156 +146,211 @@ impl PolicyAnalyzer {
         input: &'a AnalysisInput,
         rule_egresses: Option<&BTreeSet<Name>>,
     ) -> Reachability<'a> {
+        let (diagrams, decider) = (&mut self.diagrams, input.decider());
+        let keys = InterfaceKeys::new(input, &mut self.interface_keys);
+        let senders = Senders::new(input, &keys, diagrams);
+        let conditions = Conditions::new(keys, &senders, diagrams);
+        let rules = decider.policy().firewall().rules();
+        let firewall = FirewallFlows::new(rules, &conditions, diagrams);
         let mut builder = ReachabilityBuilder {
             input,
-            encrypted_replies: input.possible_encrypted_replies(&mut self.diagrams),
-            diagrams: &mut self.diagrams,
+            encrypted_replies: input.possible_encrypted_replies(diagrams),
+            private_sources: diagrams.flows_with(Field::Source, &decider.site_networks().private),
+            diagrams,
+            senders: &senders,
+            conditions: &conditions,
+            firewall: &firewall,
             rule_egresses,
-            unserved_redirects: UnservedRedirects::new(),
-            denial_lists: DenialLists::default(),
-            mixed_access_lists: Vec::new(),
             has_egress_conditions: input.has_egress_conditions(),
             local_services: BTreeMap::new(),
-            access_cache: HashMap::default(),
-            rule_cache: HashMap::default(),
-            source_nat_flow_cache: HashMap::default(),
+            caches: Caches::default(),
+            unserved_redirects: UnservedRedirects::new(),
+            denials: DenialLists::new(rules),
+            mixed_access_lists: Vec::new(),
             service_facts: ServiceFacts::default(),
+            regions: BTreeMap::new(),
         };
         for service in &input.local_services {
             let entry = builder.local_services.entry(service.address);
             entry.or_default().push(service);
         }
-        let senders = input.sender_classes();
-        let mut cells = vec![DestinationRangesByOutcome::new(); senders.len()];
-        for class in input.destination_classes() {
-            let destination = input.destination_class(class);
-            let steps = destination.service_count
-                + senders.len() * destination.services_by_transport_range.len();
-            if !builder
-                .diagrams
-                .try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS * steps)
-            {
-                break;
-            }
-            builder.service_facts.record_destination(&destination);
-            for (sender, cells) in senders.iter().zip(&mut cells) {
-                if sender.sample_address.is_ipv4() == destination.sample_address.is_ipv4() {
-                    builder.group_destination_by_outcome(sender, &destination, cells);
-                }
-            }
-        }
-        let mut regions = Vec::new();
-        for ((position, sender), cells) in senders.iter().enumerate().zip(cells) {
-            builder.add_flows_by_outcome((position, sender), cells, &mut regions);
-        }
+        let regions = builder.route_all_flows();
         Reachability {
             input,
-            internal_addresses: input.internal_addresses(),
-            senders,
             regions,
             service_facts: builder.service_facts,
             unserved_redirects: builder.unserved_redirects,
-            denial_lists: builder.denial_lists,
+            denials: builder.denials,
             mixed_access_lists: builder.mixed_access_lists,
+            senders,
+            conditions,
+            firewall,
         }
     }
 }
 
 impl<'a> ReachabilityBuilder<'a, '_> {
-    fn group_destination_by_outcome(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-        destination: &EquivalentDestinations<'a>,
-        cells: &mut DestinationRangesByOutcome,
-    ) {
-        let mut add = |outcome, transports: &RangeSet| {
-            let by_transport = cells.entry(outcome).or_default();
-            let addresses = destination.addresses.ranges();
-            if let Some(known) = by_transport.get_mut(transports) {
-                known.extend_from_slice(addresses);
-            } else if !transports.is_empty() {
-                by_transport.insert(transports.clone(), addresses.to_vec());
+    /// Routes flows as the pipeline does: a tunnel takes them first, then a redirect, a NAT rule or a service.
+    fn route_all_flows(&mut self) -> Vec<Region> {
+        let (mut all, mut taken) = (BTreeMap::<_, Vec<_>>::new(), Node::NO_FLOWS);
+        let stages: [fn(&mut Self); 4] = [
+            Self::add_tunnel_flows,
+            Self::add_redirected_flows,
+            Self::add_translated_flows,
+            Self::add_service_flows,
+        ];
+        for (number, stage) in stages.into_iter().enumerate() {
+            stage(self);
+            let mut added = vec![taken];
+            for (outcome, parts) in std::mem::take(&mut self.regions) {
+                let flows = self.diagrams.union(&parts);
+                added.push(flows);
+                let flows = self.diagrams.without(flows, taken);
+                all.entry(outcome).or_default().push(flows);
             }
+            if number + 1 < stages.len() {
+                taken = self.diagrams.union(&added);
+            }
+        }
+        let regions = all.into_iter().map(|(outcome, parts)| Region {
+            outcome,
+            flows: self.diagrams.union(&parts),
+        });
+        regions.filter(|it| !it.flows.is_empty()).collect()
+    }
+
+    /// Gives the `flows` that are also in `region` its outcome.
+    pub(super) fn add(&mut self, region: Region, flows: Node) {
+        let flows = self.diagrams.restrict(flows, region.flows);
+        if !flows.is_empty() {
+            let parts = self.regions.entry(region.outcome).or_insert_with(|| {
+                self.diagrams.keep_bytes(4 * size_of::<Region>());
+                Vec::new()
+            });
+            parts.push(flows);
+        }
+    }
+
+    fn add_service_flows(&mut self) {
+        for class in self.input.destination_classes() {
+            let destination = self.input.destination_class(class);
+            if !self
+                .diagrams
+                .try_spend(STEPS_PER_SERVICE * (1 + destination.service_count))
+            {
+                return;
+            }
+            self.service_facts.record_destination(&destination);
+            self.add_destination(&destination);
+        }
+    }
+
+    fn add_destination(&mut self, destination: &EquivalentDestinations<'a>) {
+        let (address, policy) = (destination.sample_address, self.input.decider().policy());
+        let own = self.input.topology.own_address(address);
+        let positions = self.diagrams.addresses.positions(&destination.addresses);
+        let flows_to = |diagrams: &mut DecisionDiagrams, transports: &RangeSet| {
+            let flows = diagrams.flows_with(Field::Transport, transports);
+            diagrams.select_stored(Field::Destination, &positions, flows)
         };
-        let own = self.input.topology.own_address(destination.sample_address);
         let mut local = Vec::new();
         for (transports, service) in &destination.services_by_transport_range {
-            let transport = lowest_value(transports).unwrap_or_default();
-            let key = flow_key(sender.sample_address, destination.sample_address, transport);
-            if own.is_some() && !self.input.decider().policy().matches_port_forward(&key) {
+            let key = flow_key(
+                address,
+                address,
+                lowest_value(transports).unwrap_or_default(),
+            );
+            if own.is_some() && !policy.matches_port_forward(&key) {
                 local.extend_from_slice(transports.ranges());
                 continue;
             }
-            let selection = Classification {
-                tenant: sender.tenant,
-                service: *service,
-            };
-            if let Some(own) = own
-                && let Some(scope) = self.flows_exempt_from_port_forward(sender, selection, &key)
-            {
-                let router = (destination.sample_address, own);
-                self.add_router_address(sender, router, transports.clone(), |outcome, keys| {
-                    add(RoutingOutcome { scope, ..outcome }, keys);
-                });
-                if !self.has_nat_target(sender, &key) {
-                    let scope = self.diagrams.restrict_to_complement(Node::ALL, scope);
-                    let dropped = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
-                    add(RoutingOutcome { scope, ..dropped }, transports);
+            let addressed = flows_to(self.diagrams, transports);
+            for (index, group) in self.senders.groups.iter().enumerate() {
+                let first = self.senders.first_of(group);
+                let Some(first) = first.filter(|_| group.is_ipv4 == address.is_ipv4()) else {
                     continue;
-                }
-            }
-            for delivery in self.possible_delivery_paths(selection, &key) {
-                let outcomes = self.routing_outcomes(sender, &key, &delivery);
-                for outcome in outcomes.into_iter().flatten() {
-                    add(outcome, transports);
+                };
+                let exits = self.possible_exits(first.tenant, *service, &key);
+                for &(sender, flows) in self.parts_of_group(index, exits).iter() {
+                    let flows = self.diagrams.restrict(addressed, flows);
+                    if let Some(sender) = self.senders.classes.get(sender) {
+                        self.add_flows_of_sender(sender, (*service, key), flows);
+                    }
                 }
             }
         }
         if let Some(own) = own {
-            let transports = local.into_iter().collect();
-            self.add_router_address(sender, (destination.sample_address, own), transports, add);
+            let addressed = flows_to(self.diagrams, &local.into_iter().collect());
+            let senders = self.senders.of_family(address.is_ipv4());
+            let flows = self.diagrams.restrict(addressed, senders);
+            for region in self.router_regions(address, own) {
+                self.add(region, flows);
+            }
         }
     }
 
-    /// Whether some route of the service of `key` translates the destination for the tenant of `sender`.
-    fn has_nat_target(&self, sender: &EquivalentSenders<'a>, key: &FlowKey) -> bool {
-        let routes = self.input.decider().policy().service_routes_for(key);
-        routes.is_some_and(|set| set.for_tenant(sender.tenant).any(|it| it.target.is_some()))
+    /// The interfaces by which the flow `key` of `tenant` can leave, whoever else its sender is.
+    pub(super) fn possible_exits(
+        &self,
+        tenant: Option<&'a Name>,
+        service: Option<ServiceMatch<'a>>,
+        key: &FlowKey,
+    ) -> Vec<Giid> {
+        let decider = self.input.decider();
+        let inside = decider.key_for_service_match(key);
+        let routings = decider.possible_routings(Classification { tenant, service }, key);
+        let configured = routings.into_iter();
+        let configured = configured.flat_map(|it| decider.all_possible_egresses(it, &inside));
+        let routed = decider.all_fib_egresses(inside.dst);
+        let learned = self.input.learnable_egresses(inside.dst);
+        let all = configured.chain(routed).chain(learned);
+        all.map(|it| it.hop.interface).collect()
     }
 
-    /// For flows like `key`, which go to a forwarded port of a router address: those that the router may receive itself
-    /// instead (see `ForwardingDecider::is_port_forwarded`). They are the flows that the service or a firewall rule
-    /// allows. `None` if no route of the sender could forward them unchanged.
-    fn flows_exempt_from_port_forward(
+    /// The parts of the group at `index` that get one result on all paths through `exits`. There are none once the
+    /// time is used up.
+    pub(super) fn parts_of_group(&mut self, index: usize, mut exits: Vec<Giid>) -> GroupParts {
+        exits.sort_unstable();
+        exits.dedup();
+        let group = self.senders.groups.get(index);
+        let Some(group) = group.filter(|_| self.diagrams.try_spend(STEPS_PER_PATH + exits.len()))
+        else {
+            return GroupParts::default();
+        };
+        let entry = self.caches.parts.entry((index, exits));
+        let parts = entry.or_insert_with_key(|(_, exits)| {
+            self.diagrams.keep_bytes(128 + 24 * exits.len());
+            let exits = exits
+                .iter()
+                .filter_map(|it| self.input.topology.by_giid(*it));
+            self.senders
+                .parts(self.diagrams, group, &exits.collect::<Vec<_>>())
+        });
+        GroupParts::clone(parts)
+    }
+
+    /// Adds `flows`, which select `service` and are all routed like the flow from `sender` to the destination of `to`.
+    fn add_flows_of_sender(
         &mut self,
         sender: &EquivalentSenders<'a>,
-        selection: Classification<'a>,
-        key: &FlowKey,
-    ) -> Option<Node> {
-        let decider = self.input.decider();
-        if !decider.can_forward_untranslated(sender.interface, selection, key) {
-            return None;
+        (service, to): (Option<ServiceMatch<'a>>, FlowKey),
+        flows: Node,
+    ) {
+        let (mut key, tenant) = (to, sender.tenant);
+        key.src.ip = sender.sample_address;
+        let selection = Classification { tenant, service };
+        if !self.diagrams.try_spend(STEPS_PER_PATH)
+            || !self.add_flows_exempt_from_port_forward(sender, (selection, &key), flows)
+        {
+            return;
         }
-        let mut parts = vec![
-            self.allowed_flows(&selection.service?.service.access, sender.tenant)
-                .0,
-        ];
-        for delivery in self.possible_delivery_paths(selection, key) {
-            let egress = delivery.egress.map(|it| it.hop.interface);
-            let rules =
-                self.first_firewall_match_diagram(sender, (DeliveryTarget::UNTRANSLATED, egress));
-            let denials = self.service_denials(sender, key, &delivery);
-            parts.push(self.denial_lists.allowed_flows(
-                self.diagrams,
-                denials,
-                (rules, Node::NO_FLOWS),
-            ));
+        for delivery in self.possible_delivery_paths(selection, &key) {
+            self.add_path(sender, (&key, &delivery), flows);
         }
-        Some(self.diagrams.combine_by_first_match(&parts))
     }
 
     /// Every path that the flow `key` can take.
-    fn possible_delivery_paths(
+    pub(super) fn possible_delivery_paths(
         &self,
         selection: Classification<'a>,
         key: &FlowKey,
@@ -346,14 +403,14 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         all
     }
 
-    /// The routing outcomes of the class of the flow `key` on the path `delivery`: for the flows that are delivered, and
-    /// for the others. There is none if `sender` fails the reverse path check.
-    pub(super) fn routing_outcomes(
+    /// Adds `flows`, which the path `delivery` treats like the flow `key` of `sender`, unless they fail the reverse path
+    /// check.
+    pub(super) fn add_path(
         &mut self,
         sender: &EquivalentSenders<'a>,
-        key: &FlowKey,
-        delivery: &ServiceAndEgress<'a>,
-    ) -> [Option<RoutingOutcome>; 2] {
+        (key, delivery): (&FlowKey, &ServiceAndEgress<'a>),
+        flows: Node,
+    ) {
         let (decider, mut is_routed) = (self.input.decider(), false);
         let path = if delivery.goes_to_svr_peer() {
             let back = decider.strict_rpf_hop(sender.interface, key).map(drop);
@@ -375,11 +432,11 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 result => result.map(drop),
             }
         };
-        if path == Err(DropReason::MartianSource) {
-            return [None; 2];
+        if path == Err(DropReason::MartianSource) || !self.diagrams.try_spend(STEPS_PER_PATH) {
+            return;
         }
         let service = delivery.service();
-        let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
+        let admitted = service.map(|it| self.allowed_by(&it.access));
         let egress = delivery.egress.map(|it| it.hop.interface);
         let target = self.delivery_target(key, delivery);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
@@ -391,7 +448,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         };
         let delivered = self.without_exposed_flows(delivered, sender, (key, delivery));
         let source_nat = self.egress_and_default_translation(sender, key, delivery);
-        let denials = self.service_denials(sender, key, delivery);
+        let denials = self.service_denials(key, delivery);
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),
             source_nat: source_nat.filter(|_| is_routed),
@@ -401,20 +458,23 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             restricted_service: service
                 .filter(|_| denials.is_some())
                 .map(std::ptr::from_ref),
-            kept_from_inner_network: self.flows_kept_from_inner_network(sender, delivery),
+            kept_from_inner_network: self.flows_kept_from_inner_network(delivery),
             ..RoutingOutcome::undeliverable(target)
         };
         self.service_facts
             .record_delivery(delivery, decider.exposes(key, delivery));
-        self.split_by_deliverability(outcome, delivered)
+        let dropped = self.diagrams.without(Node::ALL, delivered);
+        for (is_deliverable, part) in [(true, delivered), (false, dropped)] {
+            let outcome = RoutingOutcome {
+                is_deliverable,
+                ..outcome
+            };
+            self.add(Region { outcome, flows }, part);
+        }
     }
 
     /// The flows that the service of `delivery` allows and could route, but not into an inner network.
-    fn flows_kept_from_inner_network(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-        delivery: &ServiceAndEgress<'a>,
-    ) -> Node {
+    fn flows_kept_from_inner_network(&mut self, delivery: &ServiceAndEgress<'a>) -> Node {
         let egress = delivery.egress.map(|it| it.hop.interface);
         let bypassed = delivery.classification.service.filter(|it| {
             let routes = service_routes(it.service).iter();
@@ -422,9 +482,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             delivery.no_service_reason == Some(DropReason::InnerDestination)
                 && (*it.route == ServiceRouting::Fib || hops.any(|it| Some(it.interface) == egress))
         });
-        bypassed.map_or(Node::NO_FLOWS, |it| {
-            self.allowed_flows(&it.service.access, sender.tenant).0
-        })
+        bypassed.map_or(Node::NO_FLOWS, |it| self.allowed_by(&it.service.access).0)
     }
 
     /// The destination NAT of the flow `key` on the path `delivery`.
@@ -447,228 +505,13 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         DeliveryTarget::Host(address, port)
     }
 
-    /// Splits `outcome` into a deliverable one for the flows in `delivered` and an undeliverable one for all others. A
-    /// part without flows is `None`.
-    fn split_by_deliverability(
-        &mut self,
-        outcome: RoutingOutcome,
-        delivered: Node,
-    ) -> [Option<RoutingOutcome>; 2] {
-        let others = self.diagrams.restrict_to_complement(Node::ALL, delivered);
-        [(true, delivered), (false, others)].map(|(is_deliverable, scope)| {
-            (scope != Node::NO_FLOWS).then_some(RoutingOutcome {
-                is_deliverable,
-                scope,
-                ..outcome
-            })
-        })
-    }
-
-    /// Divides the `transports` to one of the router's addresses among its services, ping, and closed ports.
-    pub(super) fn add_router_address(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-        (address, own): (IpAddr, OwnAddress),
-        mut transports: RangeSet,
-        mut add: impl FnMut(RoutingOutcome, &RangeSet),
-    ) {
-        let outcome = RoutingOutcome::for_router;
-        let ingress = interface_key(Some(sender.interface.plan.giid));
-        let services = self.local_services.get(&address).cloned();
-        for service in services.unwrap_or_default() {
-            let is_offered = service.interfaces.contains(ingress);
-            if is_offered || !service.allows_port_reuse_on_other_interfaces {
-                let mut offered = outcome(None);
-                if is_offered {
-                    let (default, mixed_access) =
-                        self.allowed_flows(&service.access, sender.tenant);
-                    offered = RoutingOutcome {
-                        mixed_access,
-                        denials: self.host_service_denials(sender.tenant, address, &service.access),
-                        ..outcome(Some(default))
-                    };
-                }
-                add(
-                    offered,
-                    &transports.intersection(&service.protocols_and_ports),
-                );
-                transports = transports.difference(&service.protocols_and_ports);
-            }
-        }
-        let home = self.input.topology.interface(own.port);
-        if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.vrrp_accept_mode) {
-            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(match_values_of_protocol);
-            let ping = icmp.into_iter().collect();
-            let exposure = self
-                .input
-                .decider()
-                .check_default_local_access(sender.interface, own);
-            let default = exposure.map_or(Node::NO_FLOWS, |()| Node::ALL);
-            add(outcome(Some(default)), &transports.intersection(&ping));
-            transports = transports.difference(&ping);
-        }
-        add(outcome(None), &transports);
-    }
-
-    /// The flows of `tenant` that `access` allows, and its index among the policies with `deny` entries.
-    fn allowed_flows(
-        &mut self,
-        access: &'a ServiceAccessList,
-        tenant: Option<&'a Name>,
-    ) -> (Node, Option<usize>) {
-        let entry = self.access_cache.entry((access, tenant));
-        *entry.or_insert_with(|| {
-            let parts = access.first_match_sources_per_rule(tenant);
-            let numbered = parts.iter().enumerate();
-            let allowed = numbered.filter(|(position, _)| access.is_allow_rule(*position));
-            let allowed = allowed.flat_map(|(_, it)| it.ranges()).copied().collect();
-            let index = access
-                .denials()
-                .next()
-                .map(|_| self.mixed_access_lists.len());
+    /// The flows that `access` allows, and its index among the policies with `deny` entries.
+    pub(super) fn allowed_by(&mut self, access: &'a ServiceAccessList) -> (Node, Option<usize>) {
+        *self.caches.access.entry(access).or_insert_with(|| {
+            let index = access.denials().next();
+            let index = index.map(|_| self.mixed_access_lists.len());
             self.mixed_access_lists.extend(index.map(|_| access));
-            (self.diagrams.flows_from(&allowed), index)
+            (self.conditions.allowed_by(self.diagrams, access), index)
         })
-    }
-
-    fn add_flows_by_outcome(
-        &mut self,
-        (position, sender): (usize, &EquivalentSenders<'a>),
-        cells: DestinationRangesByOutcome,
-        regions: &mut Vec<FlowsWithSameOutcome>,
-    ) {
-        let ports = RangeSet::from((1, u16::MAX.into()));
-        let mut by_outcome = self.redirected_flows(sender);
-        let translated = self.add_translated_flows(sender, &mut by_outcome);
-        for (outcome, by_transport) in cells {
-            let boxes = by_transport.into_iter().map(|(transports, destinations)| {
-                let destinations: RangeSet = destinations.into_iter().collect();
-                let sets = [&destinations, &transports, &sender.sources, &ports];
-                self.diagrams
-                    .diagram_for_field_sets(sets.map(Some), Node::ALL)
-            });
-            let boxes: Vec<_> = boxes.collect();
-            let flows = self.diagrams.combine_by_first_match(&boxes);
-            let flows = self.diagrams.restrict(flows, outcome.scope);
-            by_outcome.push((
-                outcome,
-                self.diagrams.restrict_to_complement(flows, translated),
-            ));
-        }
-        if let Some((outcome, received)) = self.tunnel_flows(sender) {
-            for (_, flows) in &mut by_outcome {
-                *flows = self.diagrams.restrict_to_complement(*flows, received);
-            }
-            by_outcome.push((outcome, received));
-        }
-        let paths: BTreeSet<_> = by_outcome
-            .iter()
-            .map(|(it, _)| (it.target, it.egress))
-            .collect();
-        let rules: BTreeMap<_, _> = paths
-            .into_iter()
-            .map(|it| (it, self.first_firewall_match_diagram(sender, it)))
-            .collect();
-        for (outcome, flows) in by_outcome {
-            let rules = rules.get(&(outcome.target, outcome.egress));
-            let rules = rules.copied().unwrap_or(Node::NO_FLOWS);
-            let allowed_flows = if outcome.is_deliverable {
-                let matched = self.diagrams.restrict(rules, flows);
-                let default = self.diagrams.restrict(flows, outcome.allowed_by_default);
-                self.denial_lists
-                    .allowed_flows(self.diagrams, outcome.denials, (matched, default))
-            } else {
-                Node::NO_FLOWS
-            };
-            regions.push(FlowsWithSameOutcome {
-                sender_index: position,
-                outcome,
-                flows,
-                rules,
-                allowed_flows,
-            });
-        }
-    }
-
-    /// Builds the diagram that maps each flow of `sender` to its first matching firewall rule, for one delivery target
-    /// and egress interface.
-    fn first_firewall_match_diagram(
-        &mut self,
-        sender: &EquivalentSenders<'a>,
-        (target, egress): (DeliveryTarget, Option<Giid>),
-    ) -> Node {
-        let all = self.input.decider().policy().firewall().rules();
-        if !self.diagrams.try_spend_work_steps(all.len() / 16) {
-            return Node::NO_FLOWS;
-        }
-        let applicable = all.iter().enumerate().filter(|(_, rule)| {
-            !rule.is_rate_limit()
-                && rule
-                    .conditions
-                    .matches_sender(sender.interface.plan.giid, sender.tenant)
-                && rule.conditions.egress.matches(interface_key(egress))
-        });
-        let positions = applicable.clone().map(|(position, _)| position).collect();
-        let entry = self.rule_cache.entry((target, positions));
-        *entry.or_insert_with(|| {
-            let nodes = applicable.map(|(position, rule)| {
-                let leaf = Node::rule_leaf(position, rule.action == Action::Allow);
-                target.rule_diagram(self.diagrams, rule, leaf)
-            });
-            let nodes: Vec<_> = nodes.collect();
-            self.diagrams.combine_by_first_match(&nodes)
-        })
-    }
-}
-
-impl<'a> Reachability<'a> {
-    pub(super) fn regions(
-        &self,
-    ) -> impl Iterator<Item = (&EquivalentSenders<'a>, &FlowsWithSameOutcome)> {
-        let regions = self.regions.iter();
-        regions.filter_map(|it| Some((self.senders.get(it.sender_index)?, it)))
-    }
-}
-
-impl FlowsWithSameOutcome {
-    /// The flows of this region that `rule` matches, whether or not it comes first.
-    pub(super) fn flows_matching_rule(
-        &self,
-        diagrams: &mut DecisionDiagrams,
-        sender: &EquivalentSenders<'_>,
-        rule: &FirewallRule,
-    ) -> Node {
-        if !self.may_match(diagrams, sender, &rule.conditions) {
-            return Node::NO_FLOWS;
-        }
-        let matching = self.outcome.target.rule_diagram(diagrams, rule, Node::ALL);
-        diagrams.restrict(self.flows, matching)
-    }
-
-    fn may_match(
-        &self,
-        diagrams: &mut DecisionDiagrams,
-        sender: &EquivalentSenders<'_>,
-        conditions: &FlowMatch,
-    ) -> bool {
-        conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
-            && conditions
-                .egress
-                .matches(interface_key(self.outcome.egress))
-            && diagrams.try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS)
-    }
-
-    /// The flows of this region that meet `conditions`, with their destination translated as for the target `view`.
-    pub(super) fn matching_flows_diagram(
-        &self,
-        diagrams: &mut DecisionDiagrams,
-        sender: &EquivalentSenders<'_>,
-        (conditions, view): (&FlowMatch, DeliveryTarget),
-    ) -> Node {
-        if !self.may_match(diagrams, sender, conditions) {
-            return Node::NO_FLOWS;
-        }
-        let matching = view.matching_flows_diagram(diagrams, conditions, Node::ALL);
-        diagrams.restrict(self.flows, matching)
     }
 }

@@ -6,9 +6,11 @@ use std::net::IpAddr;
 use session::policy::{SourceNatAddress, interface_key};
 use types::{Giid, Name};
 
+use super::change_list::{AccessChange, ChangeKind, ChangeList, ChangedFlows, TenantSources};
 use super::diagram::{DecisionDiagrams, Node};
-use super::difference::{AccessChange, ChangeKind, changes_by_tenant, tenant_sources_of};
-use super::reach::Reachability;
+use super::fields::Field;
+use super::firewall::Scope;
+use super::reach::{Reachability, Region};
 use super::target::DeliveryTarget;
 use super::{AnalysisInput, PolicyAnalyzer};
 
@@ -26,8 +28,11 @@ pub enum SourceTranslation {
 /// The egress interface of a flow, and its source translation there if no NAT rule matches.
 pub(super) type EgressAndDefaultTranslation = (Giid, SourceTranslation);
 
-/// The ingress interface, delivery target and egress interface of a set of flows.
-type Path<'a> = (&'a Name, DeliveryTarget, &'a Name);
+/// The delivery target and egress interface of a set of flows.
+type Path<'a> = (DeliveryTarget, &'a Name);
+
+/// The egress interfaces on which a set of flows to a target gets a new translation.
+type NewTranslations<'a> = BTreeMap<(DeliveryTarget, SourceTranslation, Node), Vec<&'a Name>>;
 
 /// The allowed flows of one path.
 #[derive(Default)]
@@ -38,7 +43,7 @@ struct TranslatedFlows {
 
 impl PolicyAnalyzer {
     /// Lists the flows that both `old` and `new` allow on one path, that a NAT rule of either matches, and whose source
-    /// translation differs: at most `limit` for each translation, interface, tenant and target.
+    /// translation differs: at most `limit` kinds of traffic for each translation.
     pub fn source_nat_changes(
         &mut self,
         old: &AnalysisInput,
@@ -54,30 +59,54 @@ impl PolicyAnalyzer {
         egresses.extend(new.egresses_of_translating_rules());
         let [old, new] = [old, new].map(|it| self.analyze_source_nat(it, Some(&egresses)));
         let diagrams = &mut self.diagrams;
-        let [before, after] = [&old, &new].map(|it| translated_flows_by_path(diagrams, it));
+        // Policy is applied only to the flows whose translation would change if they were allowed.
+        let routed = [&old, &new].map(|it| (it, it.regions.clone()));
+        let changed = new_translations(diagrams, routed).into_keys();
+        let scope = diagrams.union(&changed.map(|it| it.2).collect::<Vec<_>>());
+        let allowed = [&old, &new].map(|reach| {
+            let regions = reach
+                .decide(diagrams, Scope::of_arriving(scope))
+                .into_iter();
+            let regions = regions.map(|it| Region {
+                outcome: it.outcome,
+                flows: diagrams.restrict(it.flows, it.allowed),
+            });
+            (reach, regions.collect())
+        });
         let non_hosts = old.input.non_host_addresses();
-        let hostless = diagrams.flows_from(&non_hosts.union(&new.input.non_host_addresses()));
-        let mut changed = BTreeMap::<_, BTreeSet<Name>>::new();
-        for (path @ (ingress, target, egress), is) in &after {
-            let Some(was) = before.get(path) else {
-                continue;
+        let hostless = non_hosts.union(&new.input.non_host_addresses());
+        let hostless = diagrams.flows_with(Field::Source, &hostless);
+        let (tenants, mut list) = (TenantSources::of(&new), ChangeList::new(limit));
+        for ((target, translation, flows), egresses) in new_translations(diagrams, allowed) {
+            let changed = ChangedFlows {
+                kind: ChangeKind::SourceNat(translation),
+                flows: diagrams.without(flows, hostless),
+                by_egress: egresses.into_iter().map(|it| (it, Node::ALL)).collect(),
             };
-            for (translation, flows) in is.changed_since(was, diagrams) {
-                let flows = diagrams.restrict_to_complement(flows, hostless);
-                let key = (ChangeKind::SourceNat(translation), *ingress, *target);
-                let egresses = changed.entry((key, flows)).or_default();
-                egresses.insert((*egress).clone());
-            }
+            list.add(diagrams, &tenants, target, &changed);
         }
-        let (tenants, mut all) = (tenant_sources_of(&new), Vec::new());
-        for ((key, flows), egresses) in changed {
-            for mut change in changes_by_tenant(diagrams, &tenants, key, flows, limit) {
-                change.changed_egress_interfaces.clone_from(&egresses);
-                all.push(change);
-            }
-        }
-        all
+        list.finish()
     }
+}
+
+fn new_translations<'a>(
+    diagrams: &mut DecisionDiagrams,
+    sides: [(&Reachability<'a>, Vec<Region>); 2],
+) -> NewTranslations<'a> {
+    let [before, after] = sides.map(|(reach, it)| translated_flows_by_path(diagrams, reach, &it));
+    let mut changed = NewTranslations::new();
+    for (path @ (target, egress), is) in &after {
+        let Some(was) = before.get(path) else {
+            continue;
+        };
+        for (translation, flows) in is.changed_since(was, diagrams) {
+            changed
+                .entry((*target, translation, flows))
+                .or_default()
+                .push(egress);
+        }
+    }
+    changed
 }
 
 impl AnalysisInput {
@@ -104,16 +133,16 @@ impl TranslatedFlows {
         diagrams: &mut DecisionDiagrams,
     ) -> Vec<(SourceTranslation, Node)> {
         let matched = [&old.matched_by_rule[..], &self.matched_by_rule[..]].concat();
-        let matched = diagrams.combine_by_first_match(&matched);
+        let matched = diagrams.union(&matched);
         let allowed: Vec<_> = old.by_translation.values().flatten().copied().collect();
-        let allowed = diagrams.combine_by_first_match(&allowed);
+        let allowed = diagrams.union(&allowed);
         let comparable = diagrams.restrict(allowed, matched);
         let mut changed = Vec::new();
         for (translation, parts) in &self.by_translation {
             let same = old.by_translation.get(translation).map(Vec::as_slice);
-            let same = diagrams.combine_by_first_match(same.unwrap_or_default());
-            let flows = diagrams.combine_by_first_match(parts);
-            let flows = diagrams.restrict_to_complement(flows, same);
+            let same = diagrams.union(same.unwrap_or_default());
+            let flows = diagrams.union(parts);
+            let flows = diagrams.without(flows, same);
             changed.push((*translation, diagrams.restrict(flows, comparable)));
         }
         changed
@@ -123,39 +152,42 @@ impl TranslatedFlows {
 fn translated_flows_by_path<'a>(
     diagrams: &mut DecisionDiagrams,
     reach: &Reachability<'a>,
+    regions: &[Region],
 ) -> BTreeMap<Path<'a>, TranslatedFlows> {
     let rules = reach.input.decider().policy().source_nat_rules().rules();
+    let translation = |position| {
+        Some(match rules.get::<usize>(position)?.action.address {
+            SourceNatAddress::Original => SourceTranslation::None,
+            SourceNatAddress::Egress => SourceTranslation::Automatic,
+            SourceNatAddress::Fixed(address) => SourceTranslation::Fixed(address),
+        })
+    };
+    let first = reach
+        .input
+        .first_source_nat_match(diagrams, &reach.conditions);
     let mut all = BTreeMap::<_, TranslatedFlows>::new();
-    for (sender, region) in reach.regions() {
-        let Some((exit, default)) = region.outcome.source_nat else {
+    for &Region { outcome, flows } in regions.iter().filter(|it| it.outcome.is_deliverable) {
+        let Some((exit, default)) = outcome.source_nat else {
             continue;
         };
         let Some(egress) = reach.input.topology.by_giid(exit) else {
             continue;
         };
-        let (ingress, target) = (&sender.interface.plan, region.outcome.target);
-        let path = (&ingress.name, target, &egress.plan.name);
-        let (found, mut rest) = (all.entry(path).or_default(), region.allowed_flows);
-        let applicable = rules.iter().filter(|it| {
-            it.conditions.matches_sender(ingress.giid, sender.tenant)
-                && it.conditions.egress.matches(interface_key(Some(exit)))
-        });
-        for rule in applicable {
-            if rest == Node::NO_FLOWS || !diagrams.try_spend_work_steps(1) {
-                break;
-            }
-            let matching = target.matching_flows_diagram(diagrams, &rule.conditions, Node::ALL);
-            let flows = diagrams.restrict(rest, matching);
-            rest = diagrams.restrict_to_complement(rest, matching);
-            let translation = match rule.action.address {
-                SourceNatAddress::Original => SourceTranslation::None,
-                SourceNatAddress::Egress => SourceTranslation::Automatic,
-                SourceNatAddress::Fixed(address) => SourceTranslation::Fixed(address),
-            };
-            let parts = found.by_translation.entry(translation).or_default();
-            parts.push(flows);
+        let found = all.entry((outcome.target, &egress.plan.name)).or_default();
+        let first = outcome.target.before_nat(diagrams, first);
+        let first = diagrams.restrict(first, flows);
+        let first = diagrams.assume(
+            first,
+            Field::Egress,
+            reach.conditions.interfaces.of(Some(exit)),
+        );
+        let matching = diagrams.rules_within(first, Node::ALL).into_iter();
+        for chosen in matching.filter_map(translation).collect::<BTreeSet<_>>() {
+            let flows = diagrams.flows_of_rules(first, &|it| translation(it) == Some(chosen));
+            found.by_translation.entry(chosen).or_default().push(flows);
             found.matched_by_rule.push(flows);
         }
+        let rest = diagrams.without(flows, first);
         found.by_translation.entry(default).or_default().push(rest);
     }
     all

@@ -1,15 +1,13 @@
-//! The delivery target and destination NAT of a flow, and the conversion of rule conditions to addresses before NAT.
+//! The delivery target and destination NAT of a flow, and the conversion of sets of flows to their addresses before NAT.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use session::policy::{
-    FieldCondition, FirewallRule, FlowMatch, RangeSet, address_key, match_values_of_protocol,
-    transport_key,
-};
+use session::policy::{RangeSet, address_key, match_values_of_protocol, transport_key};
 use types::Protocol;
 
 use super::diagram::{DecisionDiagrams, Node};
+use super::fields::Field;
 
 /// Whether a flow is delivered to a host or to the router itself, and its destination NAT.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -47,72 +45,69 @@ impl DeliveryTarget {
         matches!(self, Self::Router | Self::Redirected(..))
     }
 
-    /// Builds a diagram that maps the flows that `rule` matches to `leaf`, also by their public address and port.
-    pub(super) fn rule_diagram(
-        self,
-        diagrams: &mut DecisionDiagrams,
-        rule: &FirewallRule,
-        leaf: Node,
-    ) -> Node {
-        let matching = self.matching_flows_diagram(diagrams, &rule.conditions, leaf);
-        let Self::Host(address, port) = self else {
-            return matching;
-        };
-        let is_port_excluded = |it: u16| {
-            rule.named
-                .ports
-                .exclude
-                .iter()
-                .any(|set| set.contains(it.into()))
-        };
-        if self == Self::UNTRANSLATED
-            || rule.public_views() == [false; 2]
-            || port.is_some_and(is_port_excluded)
-        {
-            return matching;
-        }
-        let servers = FieldCondition {
-            include: Vec::new(),
-            exclude: rule.conditions.destination.exclude.clone(),
-        };
-        let not_excluded = diagrams.flows_to(&address.addresses_before_nat(servers.to_set()));
-        let mut parts = vec![matching];
-        let views = [Self::UNTRANSLATED, Self::Host(address, None)].into_iter();
-        for (view, _) in views.zip(rule.public_views()).filter(|it| it.1) {
-            let flows = view.matching_flows_diagram(diagrams, &rule.conditions, leaf);
-            parts.push(diagrams.restrict(flows, not_excluded));
-        }
-        diagrams.combine_by_first_match(&parts)
+    /// Whether a port forward, a NAT rule or a 1:1 mapping takes the flow to a host.
+    pub(super) fn is_forwarded(self) -> bool {
+        !self.is_router() && self != Self::UNTRANSLATED
     }
 
-    /// Builds a diagram that maps flows to `leaf` if their addresses and ports meet `conditions` after this target's
-    /// destination NAT.
-    pub(super) fn matching_flows_diagram(
-        self,
-        diagrams: &mut DecisionDiagrams,
-        conditions: &FlowMatch,
-        leaf: Node,
-    ) -> Node {
-        let mut destinations = conditions.destination.to_set();
-        let mut transports = conditions.transport.to_set();
-        let translation = match self {
-            Self::Host(address, port) => Some((address, port)),
-            Self::Redirected(address, port) => Some((DestinationNat::Fixed(address), port)),
-            Self::Router => None,
-        };
-        if let Some((address, port)) = translation {
-            destinations = address.addresses_before_nat(destinations);
-            if let Some(port) = port {
-                transports = transports_before_nat(&transports, port);
-            }
+    /// The translation of the destination address, and the new port if it changes.
+    pub(super) const fn translation(self) -> (DestinationNat, Option<u16>) {
+        match self {
+            Self::Host(address, port) => (address, port),
+            Self::Redirected(address, port) => (DestinationNat::Fixed(address), port),
+            Self::Router => (DestinationNat::None, None),
         }
-        let (sources, ports) = (conditions.source.to_set(), conditions.source_port.to_set());
-        let sets = [&destinations, &transports, &sources, &ports];
-        diagrams.diagram_for_field_sets(sets.map(Some), leaf)
+    }
+
+    /// The diagram that gives an arriving flow the leaf which `translated` gives it after this destination NAT.
+    pub(super) fn before_nat(self, diagrams: &mut DecisionDiagrams, translated: Node) -> Node {
+        let (address, port) = self.translation();
+        let node = address.before_nat(diagrams, translated);
+        let Some(port) = port.filter(|_| !node.is_empty()) else {
+            return node;
+        };
+        [Protocol::TCP, Protocol::UDP]
+            .into_iter()
+            .fold(node, |node, protocol| {
+                let all = RangeSet::from(match_values_of_protocol(protocol));
+                let all = diagrams.flows_with(Field::Transport, &all);
+                let at_port =
+                    diagrams.assume(node, Field::Transport, transport_key(protocol, port));
+                let parts = [diagrams.restrict(at_port, all), diagrams.without(node, all)];
+                diagrams.union(&parts)
+            })
     }
 }
 
 impl DestinationNat {
+    /// The flows to the addresses that this translation can give.
+    pub(super) fn flows_to_servers(self, diagrams: &mut DecisionDiagrams) -> Node {
+        let servers = match self {
+            Self::None => return Node::ALL,
+            Self::Fixed(address) => address.into(),
+            Self::Mapped { local, .. } => local,
+        };
+        diagrams.flows_with(Field::Destination, &RangeSet::of_prefixes([servers]))
+    }
+
+    /// Like [`DeliveryTarget::before_nat`], for the address alone.
+    pub(super) fn before_nat(self, diagrams: &mut DecisionDiagrams, translated: Node) -> Node {
+        match self {
+            Self::None => translated,
+            Self::Fixed(it) => diagrams.assume(translated, Field::Destination, address_key(it)),
+            Self::Mapped { .. } => {
+                let servers = self.flows_to_servers(diagrams);
+                let inside = diagrams.restrict(translated, servers);
+                let mut parts = Vec::new();
+                for (addresses, child) in diagrams.values_by_child(inside, Field::Destination) {
+                    let public = self.addresses_before_nat(addresses);
+                    parts.push(diagrams.select(Field::Destination, &public, child));
+                }
+                diagrams.union(&parts)
+            }
+        }
+    }
+
     /// The destination addresses before NAT that this translation maps into the set `translated`.
     pub(super) fn addresses_before_nat(self, translated: RangeSet) -> RangeSet {
         match self {

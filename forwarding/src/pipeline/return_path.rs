@@ -10,7 +10,7 @@ use crate::model::plan::Interface;
 
 impl ForwardingDecider<'_> {
     /// The next hop of the flow `key` to `destination`, through an interface for which `is_allowed` is true.
-    pub(super) fn route(
+    pub(crate) fn route(
         self,
         destination: IpAddr,
         key: &FlowKey,

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use forwarding::analysis::{
-    AccessChange, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget, DestinationNat,
-    ExpectedDelivery, PolicyAnalyzer,
+    AccessChange, AnalysisInput, Assertion, AssertionResult, ChangeKind, DeliveryTarget,
+    DestinationNat, ExpectedDelivery, PolicyAnalyzer, Reachability,
 };
 use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::{NextHopLiveness, Outcome, Plan, Routing};
@@ -559,6 +559,20 @@ fn egress_and_destination(session: &session::Session) -> (Giid, Endpoint) {
     )
 }
 
+fn check(
+    analysis: &mut PolicyAnalyzer,
+    reach: &Reachability<'_>,
+    conditions: FlowMatch,
+    expectation: ExpectedDelivery,
+) -> AssertionResult {
+    let assertion = Assertion {
+        conditions,
+        expectation,
+        includes_router: true,
+    };
+    analysis.check_assertions(reach, &[assertion]).remove(0)
+}
+
 fn analysis_input(plan: &Plan) -> AnalysisInput {
     AnalysisInput {
         topology: Topology::new(plan.clone(), &DEVICE_MACS),
@@ -608,9 +622,9 @@ fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
         assert_eq!(analysis.access_changes(&new, &new, usize::MAX), []);
         let limited = analysis.access_changes(&old, &new, 1);
         for kind in changes.iter().map(|it| it.kind) {
-            let [all, few] = [&changes, &limited].map(|it| it.iter().find(|it| it.kind == kind));
-            assert_eq!(all, few);
+            assert!(limited.iter().any(|it| it.kind == kind));
         }
+        assert!(limited.iter().all(|it| changes.contains(it)));
         let mut observers = plans.each_ref().map(DeliveryObserver::new);
         for probe in random.random_test_flows() {
             let [before, after] = observers.each_mut().map(|it| it.destinations(probe));
@@ -693,7 +707,7 @@ fn policy_assertion_results_match_real_forwarding() {
                 .send_and_observe_deliveries(probe)
                 .map(|it| it.is_some());
             let [never, always] = [ExpectedDelivery::Never, ExpectedDelivery::Always]
-                .map(|it| analysis.check_assertion(&reach, &probe.flow_match(), it, true));
+                .map(|it| check(&mut analysis, &reach, probe.flow_match(), it));
             // `never` also names the flows that are translated to the destination.
             let is_translated =
                 matches!(&never, AssertionResult::Violated(it) if it.key.dst != probe.1.dst);
@@ -708,7 +722,7 @@ fn policy_assertion_results_match_real_forwarding() {
         }
         for expectation in [ExpectedDelivery::Never, ExpectedDelivery::Always].repeat(10) {
             if let AssertionResult::Violated(example) =
-                analysis.check_assertion(&reach, &random.flow_match(), expectation, true)
+                check(&mut analysis, &reach, random.flow_match(), expectation)
             {
                 let port = plan
                     .interfaces

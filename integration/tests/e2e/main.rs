@@ -29,6 +29,7 @@ mod icmp_errors;
 mod idle;
 mod interface;
 mod invalid_requests;
+mod large_configs;
 mod links;
 mod management;
 mod members;
@@ -76,6 +77,7 @@ const SUITES: &[Suite] = &[
     ("fast_detection", fast_detection::CASES),
     ("timeline", timeline::CASES),
     ("firewall_review", firewall_review::CASES),
+    ("large_configs", large_configs::CASES),
     ("flows", flows::CASES),
     ("follower", websocket_client::CASES),
     ("forwarding", forwarding::CASES),

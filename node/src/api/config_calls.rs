@@ -11,12 +11,11 @@ use tracing::Instrument as _;
 use types::Revision;
 
 use super::Api;
-use super::configure::commit::{
-    commit_config, committed_config_reply, run_blocking, show_config_reply,
-};
+use super::configure::commit::{commit_config, committed_config_reply, show_config_reply};
 use super::configure::confirmation::confirm_config;
 use super::configure::history::{compare_revisions, config_history_reply};
 use super::configure::preview::preview_config;
+use super::configure::queue::QUERIES;
 use super::configure::schema::config_schema;
 use crate::status::{NodeView, Query};
 use crate::telemetry::collect::services::record_config_commit_metrics;
@@ -86,13 +85,13 @@ impl Query for ShowConfigSchemaRequest {
 impl Query for CompareConfigRequest {
     async fn answer(self, ctx: &NodeView) -> Result<CompareConfigReply, ApiError> {
         let (view, old, new) = (ctx.clone(), self.old.map(Revision), self.new.map(Revision));
-        run_blocking(move || compare_revisions(&view, old, new)).await
+        let turn = QUERIES.take_turn().await;
+        turn.run(move || compare_revisions(&view, old, new)).await
     }
 }
 
 impl Query for PreviewConfigRequest {
     async fn answer(self, ctx: &NodeView) -> Result<PreviewConfigReply, ApiError> {
-        let view = ctx.clone();
-        run_blocking(move || preview_config(&view, self)).await
+        preview_config(ctx, self).await
     }
 }

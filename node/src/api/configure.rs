@@ -7,5 +7,6 @@ pub(crate) mod history;
 pub(crate) mod impact;
 pub(crate) mod preview;
 pub(crate) mod proposal;
+pub(crate) mod queue;
 pub(crate) mod schema;
 mod session_impact;

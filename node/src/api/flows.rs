@@ -12,12 +12,13 @@ use routing::TrackedOrRecursiveRoute;
 use types::MacAddr;
 
 use super::Api;
-use super::configure::commit::run_blocking;
 use super::configure::proposal::apply_edits;
+use super::configure::queue::{QUERIES, run_blocking};
 use crate::plan;
 use crate::plan::forwarding::DataPlaneProcessSettings;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::ConfiguredRouting;
+use crate::review::child::ReviewRequest;
 use crate::review::problem_lines;
 use crate::routing::next_hops::with_recomputed_static_routes;
 use crate::status::NodeView;
@@ -42,12 +43,22 @@ impl Handler<TraceRequest> for Api {
         if !has_candidate {
             return trace_flow(&self.view, flow, None).await;
         }
-        let view = self.view.clone();
-        let compiled = run_blocking(move || {
-            let valid = validate_candidate(&view, request.candidate.as_deref(), &request.edits)?;
-            compile_forwarding_state(&view, &valid)
-        });
-        let compiled = compiled.await?;
+        let (turn, view) = (QUERIES.take_turn().await, self.view.clone());
+        let validated = turn
+            .run(move || validate_candidate(&view, request.candidate.as_deref(), &request.edits));
+        let (text, valid) = validated.await?;
+        // The review fails if the candidate is too large to compile.
+        let (new, router, view) = (&text, &self.view.identity.router, self.view.clone());
+        turn.review(ReviewRequest {
+            old: None,
+            new,
+            router,
+        })
+        .await?;
+        let compiled = turn
+            .run(move || compile_forwarding_state(&view, &valid))
+            .await?;
+        drop(turn);
         trace_flow(&self.view, flow, Some(compiled)).await
     }
 }
@@ -65,12 +76,12 @@ impl Handler<ShowFirewallRequest> for Api {
 }
 
 /// Validates the configuration that results from `candidate` or the running one plus `edits`, and fills in the current
-/// DHCP leases.
+/// DHCP leases. Also returns its text.
 fn validate_candidate(
     ctx: &NodeView,
     candidate: Option<&str>,
     edits: &[String],
-) -> Result<Valid, ApiError> {
+) -> Result<(String, Valid), ApiError> {
     let running = ctx.running_config.cloned();
     let base = &running.commit_record.text;
     let mut text = candidate.map_or_else(
@@ -85,7 +96,10 @@ fn validate_candidate(
         text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
     }
     let valid = config::check(&text).map_err(invalid)?;
-    Ok(valid.with_uplinks(&ctx.identity.router, &running.leases))
+    Ok((
+        text,
+        valid.with_uplinks(&ctx.identity.router, &running.leases),
+    ))
 }
 
 /// Compiles the configuration `valid` into a topology and routing table, using the current learned routes and next-hop

@@ -19,7 +19,7 @@ use types::alarm::Severity;
 use types::stat::MetricFamily;
 
 use super::Api;
-use super::configure::commit::run_blocking;
+use super::configure::queue::run_blocking;
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::records::RateLimitClass;

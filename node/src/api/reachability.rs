@@ -8,11 +8,11 @@ use proto::ops::{ReachabilityReply, ShowReachabilityRequest};
 use tokio::sync::Mutex;
 
 use super::Api;
-use super::configure::commit::run_blocking;
+use super::configure::queue::QUERIES;
 use crate::process::format::refused;
 use crate::review::matrix::reachability_matrix;
 
-/// The last analysed configuration and its result. The lock also allows only one analysis at a time.
+/// The last analysed configuration and its result.
 pub(crate) type ReachabilityCache = Arc<Mutex<(Weak<Valid>, Option<ReachabilityReply>)>>;
 
 impl Handler<ShowReachabilityRequest> for Api {
@@ -23,7 +23,8 @@ impl Handler<ShowReachabilityRequest> for Api {
     ) -> Result<ReachabilityReply, ApiError> {
         let mut cache = Arc::clone(&self.reachability).lock_owned().await;
         let (valid, identity) = (self.view.valid_config(), self.view.identity.clone());
-        run_blocking(move || {
+        let turn = QUERIES.take_turn().await;
+        turn.run(move || {
             let (analyzed, reply) = &mut *cache;
             if !analyzed.ptr_eq(&Arc::downgrade(&valid)) {
                 let (router, node) = identity

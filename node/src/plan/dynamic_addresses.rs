@@ -15,8 +15,14 @@ type Terms = [Negatable<AddressMatch>];
 
 #[derive(Clone, Default)]
 struct DynamicMembers {
-    macs: BTreeSet<MacAddr>,
+    /// Sorted lists, none of them empty.
+    macs: Vec<Arc<[MacAddr]>>,
     has_missing_list: bool,
+}
+
+fn merged(lists: &[Arc<[MacAddr]>]) -> Vec<Arc<[MacAddr]>> {
+    let all: BTreeSet<_> = lists.iter().flat_map(|it| it.iter().copied()).collect();
+    Vec::from_iter((!all.is_empty()).then(|| all.into_iter().collect()))
 }
 
 /// The hosts and missing lists behind each name that has any.
@@ -36,11 +42,8 @@ impl<'a> DynamicSets<'a> {
             ),
         };
         for host in &firewall.hosts {
-            sets.by_name
-                .entry(&host.name)
-                .or_default()
-                .macs
-                .extend(&host.macs);
+            let own = sets.by_name.entry(&host.name).or_default();
+            own.macs = merged(&[host.macs.as_slice().into()]);
         }
         for name in missing {
             sets.by_name.entry(name).or_default().has_missing_list = true;
@@ -53,7 +56,10 @@ impl<'a> DynamicSets<'a> {
         for set in (0..rounds).flat_map(|_| &firewall.address_sets) {
             let inner = sets.members_of(set.addresses.iter());
             let own = sets.by_name.entry(&set.name).or_default();
-            own.macs.extend(inner.macs);
+            own.macs = match inner.macs[..] {
+                [] | [_] => inner.macs,
+                _ => merged(&inner.macs),
+            };
             own.has_missing_list |= inner.has_missing_list;
         }
         sets
@@ -65,7 +71,7 @@ impl<'a> DynamicSets<'a> {
             if let AddressMatch::Set(name) = value
                 && let Some(members) = self.by_name.get(name)
             {
-                all.macs.extend(&members.macs);
+                all.macs.extend_from_slice(&members.macs);
                 all.has_missing_list |= members.has_missing_list;
             }
         }
@@ -84,12 +90,7 @@ impl<'a> DynamicSets<'a> {
     /// The hosts that `conditions` name; `None` if there are none.
     pub(super) fn hosts_of(&self, conditions: &FlowConditions) -> Option<Box<DynamicAddresses>> {
         let [source, destination] = [&conditions.sources, &conditions.destinations].map(|terms| {
-            let macs = |is_negated| {
-                self.members_of_terms(terms, is_negated)
-                    .macs
-                    .into_iter()
-                    .collect()
-            };
+            let macs = |is_negated| self.members_of_terms(terms, is_negated).macs;
             HostMacs {
                 include: macs(false),
                 exclude: macs(true),

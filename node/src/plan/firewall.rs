@@ -1,5 +1,7 @@
 //! Compiles firewall rules, assertions and their sets for one node.
 
+use std::cell::RefCell;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,7 +17,7 @@ use session::policy::{
 use types::{Name, Protocol};
 
 use super::dynamic_addresses::DynamicSets;
-use super::negation::unnamed_family;
+use super::negation::SetFamilies;
 use super::redundancy::GroupAssignment;
 
 /// The addresses of each resolved host name and downloaded list, under the keys of [`super::fetched`].
@@ -24,16 +26,27 @@ pub(crate) type FetchedAddresses = BTreeMap<Name, Arc<RangeSet>>;
 /// The ICMP and ICMPv6 type numbers of an echo request, the only ICMP message that opens a session.
 const ECHO_REQUEST_TYPES: (u8, u8) = (8, 128);
 
+/// The number of ranges from which a set is shared by the sets and rules that name it. A smaller one is copied.
+const MIN_SHARED_RANGES: usize = 64;
+/// The most member sets that one set shares. A match searches each of them.
+const MAX_SHARED_MEMBERS: usize = 8;
+
+/// The union of these range sets.
+type Parts = Vec<Arc<RangeSet>>;
+
 /// Compiles firewall rules, resolving the set and interface names in their conditions.
 pub(crate) struct FirewallCompiler<'a> {
-    firewall: &'a Firewall,
     router: &'a Router,
     /// The router's own addresses, on both nodes.
     router_addresses: Arc<RangeSet>,
-    /// The parts of each address-set: its configured members, and then each fetched list. They stay separate, so that a
-    /// large list is not copied.
-    address_sets: BTreeMap<&'a Name, Vec<Arc<RangeSet>>>,
-    port_sets: BTreeMap<&'a Name, Arc<RangeSet>>,
+    /// The configured and the fetched parts of each address-set. A fetched list is never copied.
+    address_sets: BTreeMap<&'a Name, [Parts; 2]>,
+    port_sets: BTreeMap<&'a Name, Parts>,
+    /// The transport keys of each large set of ports, by its address and by the protocols that it is limited to.
+    transports_of_ports: RefCell<BTreeMap<(*const RangeSet, RangeSet), Arc<RangeSet>>>,
+    /// The match keys of the interfaces, by name.
+    interfaces: BTreeMap<&'a Name, Vec<Range>>,
+    families: SetFamilies<'a>,
     dynamic_sets: DynamicSets<'a>,
 }
 
@@ -50,18 +63,29 @@ impl<'a> FirewallCompiler<'a> {
         let missing = members.iter().filter(|(_, it)| it.is_missing);
         let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
         let mut compiler = Self {
-            firewall,
+            families: SetFamilies::new(firewall),
             router,
             dynamic_sets: DynamicSets::new(firewall, router, &missing),
             router_addresses: Arc::new(own_addresses(router)),
             address_sets: BTreeMap::new(),
             port_sets: BTreeMap::new(),
+            transports_of_ports: RefCell::default(),
+            interfaces: BTreeMap::new(),
         };
+        for interface in router.all_interfaces() {
+            let (key, keys) = (
+                interface_key(Some(interface.giid)),
+                compiler.interfaces.entry(&interface.name),
+            );
+            keys.or_default().push((key, key));
+        }
         for host in &firewall.hosts {
             let reserved = RangeSet::of_prefixes(host.reservation.map(Into::into));
             let placeholders = fetched.get(&host.name).cloned();
             let parts = [Arc::new(reserved)].into_iter().chain(placeholders);
-            compiler.address_sets.insert(&host.name, parts.collect());
+            compiler
+                .address_sets
+                .insert(&host.name, [parts.collect(), Vec::new()]);
         }
         // Each round compiles the sets whose member sets are compiled.
         for _ in 0..MAX_SET_NESTING_DEPTH {
@@ -83,7 +107,7 @@ impl<'a> FirewallCompiler<'a> {
                     |it: &'a PortMatch| matches!(it, PortMatch::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.ports.iter().any(waits) {
                     let members = set.ports.iter().flat_map(|it| compiler.resolve_ports(it));
-                    let members = Arc::new(union_of_sets(members));
+                    let members = share_large_sets(members.collect());
                     compiler.port_sets.insert(&set.name, members);
                 }
             }
@@ -134,7 +158,7 @@ impl<'a> FirewallCompiler<'a> {
         // Only a rule that admits flows is narrowed: a denial or a limit covers both families.
         if admits {
             for terms in [&from.conditions.sources, &from.conditions.destinations] {
-                let family = unnamed_family(self.firewall, terms);
+                let family = self.families.unnamed_family(terms);
                 let excluded = family.map(|it| Arc::new(RangeSet::of_prefixes([it])));
                 conditions.source.exclude.extend(excluded);
             }
@@ -194,39 +218,60 @@ impl<'a> FirewallCompiler<'a> {
     /// Combines the conditions on protocol, destination port and ICMP type.
     fn transport_condition(&self, from: &FlowConditions) -> FieldCondition {
         let mut keys = compile_condition(&from.protocols, |it| protocol_ranges(*it)).to_set();
-        if !from.destination_ports.is_empty() || !from.source_ports.is_empty() {
-            let ports =
-                compile_condition(&from.destination_ports, |it| self.resolve_ports(it)).to_set();
-            let ports = ports.intersection(&(0, u16::MAX.into()).into());
-            let with = |protocol| {
-                let base = transport_key(protocol, 0);
-                let ranges = ports.ranges().iter();
-                ranges.map(move |(first, last)| (base + first, base + last))
-            };
-            keys = keys.intersection(&with(Protocol::TCP).chain(with(Protocol::UDP)).collect());
-        }
         if !from.icmp_types.is_empty() {
             let echoes =
                 compile_condition(&from.icmp_types, |it| echo_request_ranges(*it)).to_set();
             let icmp = union_of_sets(protocol_ranges(IpProtocol::Icmp));
             keys = keys.intersection(&echoes).intersection(&icmp);
         }
-        FieldCondition::matching_values_in(keys)
+        if from.destination_ports.is_empty() && from.source_ports.is_empty() {
+            return FieldCondition::matching_values_in(keys);
+        }
+        let mut ports = compile_condition(&from.destination_ports, |it| self.resolve_ports(it));
+        let is_large = |it: &mut Arc<RangeSet>| it.ranges().len() >= MIN_SHARED_RANGES;
+        let mut known = self.transports_of_ports.borrow_mut();
+        let mut shared = |ports: Arc<RangeSet>| {
+            // The compiler keeps a named set alive, so its address identifies it.
+            if Arc::strong_count(&ports) == 1 {
+                return Arc::new(transports_of(&ports, &keys));
+            }
+            let entry = known.entry((Arc::as_ptr(&ports), keys.clone()));
+            Arc::clone(entry.or_insert_with(|| Arc::new(transports_of(&ports, &keys))))
+        };
+        let has_includes = !ports.include.is_empty();
+        let mut include: Parts = ports
+            .include
+            .extract_if(.., is_large)
+            .map(&mut shared)
+            .collect();
+        let mut exclude: Parts = ports
+            .exclude
+            .extract_if(.., is_large)
+            .map(&mut shared)
+            .collect();
+        if !include.is_empty() {
+            exclude.push(Arc::new(transports_of(
+                &union_of_sets(ports.exclude.clone()),
+                &keys,
+            )));
+        }
+        if !has_includes || !ports.include.is_empty() {
+            include.push(Arc::new(transports_of(&ports.to_set(), &keys)));
+        }
+        FieldCondition { include, exclude }
     }
 
     /// The match keys of the interfaces called `name`; an empty set if this router has none.
-    fn interface_ranges(&self, name: &Name) -> Vec<Arc<RangeSet>> {
-        let named = self.router.all_interfaces().filter(|it| it.name == *name);
-        let keys = named.map(|it| interface_key(Some(it.giid)));
-        single_range_set(keys.map(|it| (it, it)))
+    fn interface_ranges(&self, name: &Name) -> Parts {
+        single_range_set(self.interfaces.get(name).into_iter().flatten().copied())
     }
 
-    fn resolve_addresses(&self, value: &AddressMatch) -> Vec<Arc<RangeSet>> {
+    fn resolve_addresses(&self, value: &AddressMatch) -> Parts {
         match value {
             AddressMatch::Prefix(prefix) => single_range_set(prefix_ranges(*prefix)),
             AddressMatch::Range(first, last) => single_range_set(address_ranges(*first, *last)),
             AddressMatch::Set(name) => match self.address_sets.get(name) {
-                Some(parts) => parts.clone(),
+                Some(parts) => parts.concat(),
                 None => single_range_set([]),
             },
             AddressMatch::Subnets(reference) => {
@@ -237,41 +282,43 @@ impl<'a> FirewallCompiler<'a> {
         }
     }
 
-    /// Flattens an address-set into range sets: its configured `members` merged into the first, followed by its own and
-    /// its members' fetched parts.
+    /// The configured and the fetched parts of an address-set with these `members` and its own `fetched` lists.
     fn flatten_address_set(
         &self,
         members: &[AddressMatch],
         fetched: &[Arc<RangeSet>],
-    ) -> Vec<Arc<RangeSet>> {
-        let (mut configured, mut parts) = (Vec::new(), fetched.to_vec());
+    ) -> [Parts; 2] {
+        let (mut configured, mut lists) = (Vec::new(), fetched.to_vec());
         for member in members {
-            let mut of_member = self.resolve_addresses(member).into_iter();
-            configured.extend(of_member.next());
-            for part in of_member {
-                if !parts.iter().any(|it| Arc::ptr_eq(it, &part)) {
-                    parts.push(part);
-                }
+            if let AddressMatch::Set(name) = member
+                && let Some([own, fetched]) = self.address_sets.get(name)
+            {
+                configured.extend_from_slice(own);
+                lists.extend_from_slice(fetched);
+            } else {
+                configured.extend(self.resolve_addresses(member));
             }
         }
-        parts.insert(0, Arc::new(union_of_sets(configured)));
-        parts
+        lists.sort_unstable_by_key(Arc::as_ptr);
+        lists.dedup_by_key(|it| Arc::as_ptr(it));
+        [share_large_sets(configured), lists]
     }
 
-    fn resolve_ports(&self, value: &PortMatch) -> Vec<Arc<RangeSet>> {
+    fn resolve_ports(&self, value: &PortMatch) -> Parts {
         match value {
             PortMatch::Range(range) => single_range_set([(range.first.into(), range.last.into())]),
-            PortMatch::Set(name) => vec![self.port_sets.get(name).cloned().unwrap_or_default()],
+            PortMatch::Set(name) => self
+                .port_sets
+                .get(name)
+                .cloned()
+                .unwrap_or_else(|| single_range_set([])),
         }
     }
 }
 
 /// Compiles `terms` into a firewall match condition. `resolve` must return at least one set per value, because an empty
 /// list would match everything.
-fn compile_condition<T>(
-    terms: &[Negatable<T>],
-    resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>,
-) -> FieldCondition {
+fn compile_condition<T>(terms: &[Negatable<T>], resolve: impl Fn(&T) -> Parts) -> FieldCondition {
     let sets = |is_negated| {
         let terms = terms.iter().filter(|it| it.is_negated == is_negated);
         let all = terms.flat_map(|it| resolve(&it.value));
@@ -288,7 +335,28 @@ fn compile_condition<T>(
     }
 }
 
-fn single_range_set(ranges: impl IntoIterator<Item = Range>) -> Vec<Arc<RangeSet>> {
+/// Keeps the largest of `sets`, and merges the others into one.
+fn share_large_sets(mut sets: Parts) -> Parts {
+    sets.sort_unstable_by_key(|it| (Reverse(it.ranges().len()), Arc::as_ptr(it)));
+    sets.dedup_by_key(|it| Arc::as_ptr(it));
+    let large = sets.partition_point(|it| it.ranges().len() >= MIN_SHARED_RANGES);
+    let merged = union_of_sets(sets.split_off(large.min(MAX_SHARED_MEMBERS)));
+    sets.push(Arc::new(merged));
+    sets.shrink_to_fit();
+    sets
+}
+
+/// The transport keys of `ports` in TCP and UDP, as far as they are in `protocols`.
+fn transports_of(ports: &RangeSet, protocols: &RangeSet) -> RangeSet {
+    let ports = ports.intersection(&(0, u16::MAX.into()).into());
+    let with = |protocol| {
+        let (base, ranges) = (transport_key(protocol, 0), ports.ranges().iter());
+        ranges.map(move |(first, last)| (base + first, base + last))
+    };
+    protocols.intersection(&with(Protocol::TCP).chain(with(Protocol::UDP)).collect())
+}
+
+fn single_range_set(ranges: impl IntoIterator<Item = Range>) -> Parts {
     vec![Arc::new(ranges.into_iter().collect())]
 }
 
@@ -297,7 +365,7 @@ fn union_of_sets(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
     ranges.collect()
 }
 
-fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
+fn protocol_ranges(protocol: IpProtocol) -> Parts {
     match protocol {
         IpProtocol::Icmp => {
             single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(match_values_of_protocol))
@@ -308,7 +376,7 @@ fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
 
 /// The protocol match keys for the ICMP type `kind`: ICMP if its IPv4 type number is that of an echo request, and
 /// ICMPv6 if its IPv6 type number is.
-fn echo_request_ranges(kind: IcmpType) -> Vec<Arc<RangeSet>> {
+fn echo_request_ranges(kind: IcmpType) -> Parts {
     let v4 = (kind.v4 == Some(ECHO_REQUEST_TYPES.0)).then_some(Protocol::ICMP);
     let v6 = (kind.v6 == Some(ECHO_REQUEST_TYPES.1)).then_some(Protocol::ICMPV6);
     single_range_set(v4.into_iter().chain(v6).map(match_values_of_protocol))

@@ -34,7 +34,7 @@ pub(crate) fn reachability_matrix(
         ..placeholders.analysis_input(valid, router, node)
     };
     let formatter = FlowFormatter::new(&[&input], placeholders.placeholder_descriptions());
-    let mut analyzer = PolicyAnalyzer::default();
+    let mut analyzer = PolicyAnalyzer::new(&[&input]);
     let reach = analyzer.analyze(&input);
     let sources: Vec<_> = rows.iter().map(|(giid, _)| *giid).collect();
     let mut matrix = analyzer.access_matrix(&reach, &sources, &formatter);

@@ -7,7 +7,7 @@ use forwarding::analysis::{Counterexample, FlowFormatter, PolicyAnalyzer, Restri
 use super::messages::warning;
 use super::sites::{self, AddressPlaceholders};
 use super::{MAX_LISTED_ITEMS, push_if_absent};
-use crate::plan::negation::unnamed_family;
+use crate::plan::negation::SetFamilies;
 use crate::plan::policy::default_access;
 
 /// Warns of each rule, entry or scope that admits less than it seems to, and says what would admit the rest.
@@ -22,7 +22,7 @@ pub(crate) fn overruled_access(valid: &Valid) -> Vec<Problem> {
         for node in sites::nodes_to_analyze(router) {
             let site = placeholders.analysis_input(&valid, router, node);
             let formatter = FlowFormatter::new(&[&site], placeholders.placeholder_descriptions());
-            let mut analysis = PolicyAnalyzer::default();
+            let mut analysis = PolicyAnalyzer::new(&[&site]);
             let reach = analysis.analyze(&site);
             let found = analysis.overruled_flows(&reach, MAX_LISTED_ITEMS);
             for (restriction, example) in found.iter().filter(|_| !analysis.is_work_limit_reached())
@@ -48,6 +48,7 @@ fn narrowed_settings(valid: &Valid) -> Vec<Problem> {
             ));
         }
     }
+    let families = SetFamilies::new(&authority.firewall);
     let rules = authority.firewall.rules.iter();
     let rules = rules
         .filter(|it| it.action == RuleAction::Allow && it.max_new_sessions_per_second.is_none());
@@ -57,7 +58,7 @@ fn narrowed_settings(valid: &Valid) -> Vec<Problem> {
             ("source", &conditions.sources),
             ("destination", &conditions.destinations),
         ] {
-            if let Some(family) = unnamed_family(&authority.firewall, terms) {
+            if let Some(family) = families.unnamed_family(terms) {
                 all.push(warning(
                     &format!("firewall rule {}", rule.number),
                     format!("it admits nothing in {family}, because its negated {leaf} names only the other family"),

@@ -121,7 +121,7 @@ impl Review {
         });
         let is_needed = old.has_egress_conditions() || new.has_egress_conditions();
         (old.distinguishes_egresses, new.distinguishes_egresses) = (is_needed, is_needed);
-        let mut analyzer = PolicyAnalyzer::default();
+        let mut analyzer = PolicyAnalyzer::new(&[&old, &new]);
         let (before, after) = (analyzer.analyze(&old), analyzer.analyze(&new));
         let changes = analyzer.access_changes(&before, &after, 1_000);
         assert!(!analyzer.is_work_limit_reached());

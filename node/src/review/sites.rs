@@ -225,12 +225,13 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Rout
         .copied()
         .map(key_of)
         .collect();
+    let interfaces = Arc::new(interfaces);
     let dns_ports = [Protocol::TCP, Protocol::UDP].map(|it| single(transport_key(it, DNS_PORT)));
     let dns = forwarders.all_dns_listen_addresses().into_iter();
     let dns = dns.map(|address| RouterHostedService {
         address,
         protocols_and_ports: RangeSet::from_iter(dns_ports),
-        interfaces: interfaces.clone(),
+        interfaces: Arc::clone(&interfaces),
         allows_port_reuse_on_other_interfaces: true,
         access: ServiceAccessList::new(Vec::new(), DefaultAccess::Public),
     });
@@ -244,7 +245,9 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Rout
             .transports
             .iter()
             .fold(RangeSet::default(), |all, it| all.union(&it.to_range_set())),
-        interfaces: RangeSet::from_iter(service.is_enabled.then(|| key_of(service.interface))),
+        interfaces: Arc::new(RangeSet::from_iter(
+            service.is_enabled.then(|| key_of(service.interface)),
+        )),
         allows_port_reuse_on_other_interfaces: false,
         access: service.access_policy.clone(),
     });

@@ -4,6 +4,7 @@ mod delegation;
 mod egress;
 mod matrix;
 mod restrictions;
+mod scale;
 
 use super::*;
 

@@ -75,10 +75,15 @@ impl ServiceAccessList {
         if matching.is_empty() {
             return matching;
         }
-        let others = self.rules.iter();
-        let others = others.filter(|it| denial.is_none_or(|denial| it.is_exception_to(denial)));
+        let others = self.exceptions_to(position);
         let others = others.flat_map(|it| it.matching_sources(tenant).ranges().to_vec());
         matching.difference(&others.collect())
+    }
+
+    /// The rules that take senders from the denial at `position`. For the default, these are all.
+    pub fn exceptions_to(&self, position: usize) -> impl Iterator<Item = &AccessRule> {
+        let (denial, rules) = (self.rules.get(position), self.rules.iter());
+        rules.filter(move |it| denial.is_none_or(|denial| it.is_exception_to(denial)))
     }
 
     /// Whether a `deny` rule refuses the sender, as opposed to the default.

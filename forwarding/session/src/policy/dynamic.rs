@@ -1,5 +1,7 @@
 //! The address conditions that a fixed set cannot express: named hosts, and lists that have not been fetched yet.
 
+use std::sync::Arc;
+
 use types::MacAddr;
 
 use super::flow_match::{FieldCondition, Flow, FlowMatch};
@@ -16,13 +18,13 @@ pub struct FlowFacts {
     pub is_new_transit: bool,
 }
 
-/// The hosts that one address condition names.
+/// The hosts that one address condition names, as sorted lists that rules share.
 #[derive(Clone, Debug, Default)]
 pub struct HostMacs {
-    /// The sorted MAC addresses that meet the condition with any IP address that it does not exclude.
-    pub include: Vec<MacAddr>,
-    /// The sorted MAC addresses that never meet the condition.
-    pub exclude: Vec<MacAddr>,
+    /// The MAC addresses that meet the condition with any IP address that it does not exclude.
+    pub include: Vec<Arc<[MacAddr]>>,
+    /// The MAC addresses that never meet the condition.
+    pub exclude: Vec<Arc<[MacAddr]>>,
 }
 
 /// The stricter address conditions for new transit flows while a list is missing.
@@ -54,7 +56,9 @@ impl HostMacs {
     }
 
     fn matches(&self, addresses: &FieldCondition, key: u128, mac: Option<MacAddr>) -> bool {
-        let is_in = |macs: &[MacAddr]| mac.is_some_and(|it| macs.binary_search(&it).is_ok());
+        let is_in = |lists: &[Arc<[MacAddr]>]| {
+            mac.is_some_and(|mac| lists.iter().any(|it| it.binary_search(&mac).is_ok()))
+        };
         let is_named = is_in(&self.include) && !addresses.exclude.iter().any(|it| it.contains(key));
         !is_in(&self.exclude) && (is_named || addresses.matches(key))
     }

@@ -110,31 +110,36 @@ impl RangeSet {
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         let (few, many) = self.ordered_by_range_count(other);
-        let within = |&(first, last): &Range| {
-            let at = many.0.partition_point(|(_, end)| *end < first);
-            let rest = many.0.get(at..).unwrap_or_default().iter();
-            rest.take_while(move |(start, _)| *start <= last)
-                .map(move |&(start, end)| (start.max(first), end.min(last)))
-        };
-        Self(few.0.iter().flat_map(within).collect())
+        Self(few.0.iter().flat_map(|it| many.within(*it)).collect())
     }
 
     /// The members of this set that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        self.intersection(&other.complement())
+        let mut kept = Vec::with_capacity(self.0.len());
+        for &(first, last) in &self.0 {
+            let mut next = Some(first);
+            for (start, end) in other.within((first, last)) {
+                kept.extend(next.filter(|it| *it < start).map(|it| (it, start - 1)));
+                next = end.checked_add(1);
+            }
+            kept.extend(next.filter(|it| *it <= last).map(|it| (it, last)));
+        }
+        Self(kept)
     }
 
     /// The numbers that are not members.
     #[must_use]
     pub fn complement(&self) -> Self {
-        let (mut gaps, mut next) = (Vec::with_capacity(self.0.len() + 1), Some(0));
-        for &(first, last) in &self.0 {
-            gaps.extend(next.filter(|it| *it < first).map(|it| (it, first - 1)));
-            next = last.checked_add(1);
-        }
-        gaps.extend(next.map(|it| (it, u128::MAX)));
-        Self(gaps)
+        Self::all().difference(self)
+    }
+
+    /// The members from `first` to `last`.
+    fn within(&self, (first, last): Range) -> impl Iterator<Item = Range> {
+        let at = self.0.partition_point(|(_, end)| *end < first);
+        let rest = self.0.get(at..).unwrap_or_default().iter();
+        rest.take_while(move |(start, _)| *start <= last)
+            .map(move |&(start, end)| (start.max(first), end.min(last)))
     }
 
     const fn ordered_by_range_count<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {

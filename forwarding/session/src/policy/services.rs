@@ -1,8 +1,7 @@
 //! Finds the service of a destination.
 //!
-//! Each prefix carries one flat list of candidates: its own services and those of every wider prefix,
-//! in the order in which they are to be tried. Single ports are indexed, so a
-//! lookup is one longest match, one search and a walk over the port ranges.
+//! Each prefix carries its own services, in the order in which they are to be tried. Single ports are indexed, so a
+//! lookup is one search and a walk over the port ranges for each prefix that covers the destination.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,14 +128,10 @@ impl Services {
     pub(crate) fn new(mut inputs: Vec<ServiceInput>) -> Self {
         // Sorting by name breaks ties independently of the configuration order.
         inputs.sort_by(|a, b| a.name.cmp(&b.name));
-        let own = candidates_by_prefix(&inputs);
-        let mut prefixes = JointPrefixMap::new();
-        for (prefix, _) in &own {
-            // `cover` goes from wide to narrow; the narrow ones are tried first.
-            let mut lists: Vec<_> = own.cover(&prefix).map(|(_, list)| list).collect();
-            lists.reverse();
-            prefixes.insert(prefix, lists.into_iter().flatten().cloned().collect());
-        }
+        let own = candidates_by_prefix(&inputs).into_iter();
+        let prefixes = own
+            .map(|(prefix, list)| (prefix, list.into_iter().collect()))
+            .collect();
         let public_ports = public_ports_by_target(&inputs);
         let services: Vec<_> = inputs.into_iter().map(compile_service).collect();
         Self {
@@ -177,12 +172,13 @@ impl Services {
 
     /// The services that cover `destination`, in order of precedence.
     pub(crate) fn covering(&self, destination: IpAddr) -> Vec<ServiceMatch<'_>> {
-        let found = self.prefixes.get_lpm(&IpNet::from(destination));
-        let mut all: Vec<_> = found
-            .into_iter()
+        let destination = IpNet::from(destination);
+        let mut all: Vec<_> = self
+            .prefixes
+            .cover(&destination)
             .flat_map(|(_, it)| it.port_ranges.iter().chain(it.single_ports.values()))
             .collect();
-        all.sort_unstable_by_key(|(position, _)| *position);
+        all.sort_unstable_by_key(|(position, it)| (Reverse(it.prefix_len), *position));
         let matches = all.iter().filter_map(|(_, it)| self.to_service_match(it));
         matches.collect()
     }
@@ -239,12 +235,22 @@ impl Services {
         protocol: Protocol,
         port: u16,
     ) -> Option<&ServiceCandidate> {
-        let (_, candidates) = self.prefixes.get_lpm(&IpNet::from(destination))?;
-        let other = candidates.port_ranges.iter().find(|(_, candidate)| {
+        // `cover` goes from wide to narrow.
+        let destination = IpNet::from(destination);
+        let covering = self.prefixes.cover(&destination);
+        covering
+            .filter_map(|(_, it)| it.first_match(protocol, port))
+            .last()
+    }
+}
+
+impl ServicesForPrefix {
+    fn first_match(&self, protocol: Protocol, port: u16) -> Option<&ServiceCandidate> {
+        let other = self.port_ranges.iter().find(|(_, candidate)| {
             let transport = candidate.transport.as_ref();
             transport.is_none_or(|transport| transport.covers(protocol, port))
         });
-        let single = candidates.single_ports.get(&(protocol, port));
+        let single = self.single_ports.get(&(protocol, port));
         let both = other.into_iter().chain(single);
         both.min_by_key(|(position, _)| position).map(|(_, it)| it)
     }

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
-use forwarding::analysis::{AnalysisInput, AssertionResult, ExpectedDelivery, PolicyAnalyzer};
+use forwarding::analysis::{
+    AnalysisInput, Assertion, AssertionResult, ExpectedDelivery, PolicyAnalyzer,
+};
 use forwarding::io::port::Offload;
 use forwarding::model::plan::Topology;
 use forwarding::model::site_networks::SiteNetworks;
@@ -571,8 +573,13 @@ fn policy_analysis_and_pipeline_refuse_the_same_flows() {
         } else {
             ExpectedDelivery::Never
         };
-        let result = analysis.check_assertion(&reach, &flow, expected, false);
-        assert_eq!(result, AssertionResult::Holds, "{host} {from} {to}");
+        let assertion = Assertion {
+            conditions: flow,
+            expectation: expected,
+            includes_router: false,
+        };
+        let results = analysis.check_assertions(&reach, &[assertion]);
+        assert_eq!(results, [AssertionResult::Holds], "{host} {from} {to}");
     }
 }
 

@@ -15,9 +15,9 @@ use tracing::Instrument as _;
 use types::{Instant, Revision};
 
 use super::applied::{await_applied_on_both_nodes, await_revision, extra_time_for_config_size};
-use super::history::validated_revision;
 use super::impact::commit_impact;
 use super::proposal::CommitProposal;
+use super::queue::{COMMITS, Turn, run_blocking};
 use super::session_impact::session_loss_messages;
 use crate::api::Api;
 use crate::api::error::proposal_error_to_api_error;
@@ -28,7 +28,8 @@ use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
-use crate::review::{lease_conflicts, problem_lines, review_config};
+use crate::review::child::ReviewRequest;
+use crate::review::{ConfigReview, lease_conflicts, problem_lines};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{config_replication_span, config_validation_span};
@@ -47,16 +48,18 @@ pub(crate) async fn commit_config(
         // The client may just have read the base revision from the peer.
         await_revision(&ctx.view, base).await;
     }
+    let turn = COMMITS.take_turn().await;
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
     let cache = ctx.view.config_cache.clone();
     let proposal = Arc::new(
-        run_blocking(move || CommitProposal::from_request(commit, &by, known, cache)).await?,
+        turn.run(move || CommitProposal::from_request(commit, &by, known, cache))
+            .await?,
     );
     let known = Arc::clone(&proposal.committed_state);
     if let Some(reply) = reply_of_first_attempt(ctx, &proposal, known, &author, started).await? {
         return Ok(reply);
     }
-    let reply = validate_proposal(ctx, &proposal)
+    let reply = validate_proposal(ctx, &proposal, turn)
         .instrument(validation)
         .await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
@@ -156,19 +159,31 @@ async fn reply_of_first_attempt(
 async fn validate_proposal(
     ctx: &Api,
     proposal: &Arc<CommitProposal>,
+    turn: Turn,
 ) -> Result<CommitConfigReply, ApiError> {
+    let mut review = ConfigReview::default();
+    if !proposal.has_outdated_base_revision() {
+        let base = proposal
+            .committed_state
+            .history()
+            .get(proposal.base_revision);
+        let request = ReviewRequest {
+            old: base.map(|it| &*it.text),
+            new: &proposal.config_text,
+            router: &ctx.view.identity.router,
+        };
+        review = turn.review(request).await?;
+    }
     let (view, shared) = (ctx.view.clone(), Arc::clone(proposal));
     let (local, unchecked) = tokio::join!(
-        run_blocking(move || {
+        turn.run(move || {
             let checked = check_config(&view, &shared.config_text)?;
             let reply = if shared.has_outdated_base_revision() {
                 Ok(shared.outdated_base_reply(&shared.committed_state))
             } else {
-                shared.preview()
+                let reply = shared.preview();
+                reply.and_then(|it| add_review(&view, &checked.config, review, it))
             };
-            let reply = reply.and_then(|reply| {
-                add_policy_warnings_and_diff(&view, &shared, &checked.config, reply)
-            });
             Ok((commit_impact(&view, &checked.config), checked, reply))
         }),
         validate_on_peer(ctx, proposal),
@@ -194,18 +209,12 @@ async fn validate_proposal(
 
 /// Adds policy warnings and the changes in allowed traffic to `reply`. Fails if `next` violates one of its configured
 /// assertions.
-fn add_policy_warnings_and_diff(
+fn add_review(
     ctx: &NodeView,
-    proposal: &CommitProposal,
     next: &Valid,
+    review: ConfigReview,
     reply: CommitConfigReply,
 ) -> Result<CommitConfigReply, ApiError> {
-    if proposal.has_outdated_base_revision() {
-        return Ok(reply);
-    }
-    let (state, cache) = (&proposal.committed_state, &ctx.config_cache);
-    let base = validated_revision(state, proposal.base_revision, cache);
-    let review = review_config(base.as_deref(), next, Some(&ctx.identity.router));
     let conflicts = lease_conflicts(next, &ctx.identity.router, &ctx.running_config.get().leases);
     let errors = review
         .problems
@@ -403,15 +412,6 @@ pub(crate) fn show_config_reply(
     }
     let record = Arc::clone(&ctx.running_config.get().commit_record);
     Ok(config_reply(&record, committed))
-}
-
-/// Runs `work` on another thread, because processing a configuration of up to 4 MB takes a while.
-pub(crate) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let done = runtime::blocking::run_memory_intensive(work).await;
-    let subsystem = "blocking thread pool";
-    done.unwrap_or(Err(ApiError::NotRunning { subsystem }))
 }
 
 fn config_reply(record: &ConfigRecord, committed: Revision) -> ConfigReply {

@@ -3,26 +3,62 @@
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use config::edit::{MergeSide, diff, merge};
 use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
-use config::{Candidate, Problem};
+use config::{Candidate, Problem, Problems};
 use ops::ApiError;
 use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
-use raft_state::ConfigRecord;
+use raft_state::{ConfigRecord, ControlState};
 use types::Revision;
 
-use super::history::{history_record, parse_config_record, validated_revision};
+use super::history::{history_record, parse_config_record};
 use super::proposal::{apply_edits, config_change_rows, conflict_rows, credential_change_rows};
+use super::queue::QUERIES;
 use crate::process::format::refused;
-use crate::review::{lease_conflicts, review_config};
+use crate::review::child::ReviewRequest;
+use crate::review::lease_conflicts;
 use crate::status::NodeView;
 
-pub(crate) fn preview_config(
+/// A preview before its review.
+struct CheckedCandidate {
+    reply: PreviewConfigReply,
+    problems: Problems,
+    /// The candidate with dummy secrets, if it is valid.
+    valid_text: Option<String>,
+}
+
+pub(crate) async fn preview_config(
     ctx: &NodeView,
     request: PreviewConfigRequest,
 ) -> Result<PreviewConfigReply, ApiError> {
-    let state = &*ctx.cluster.control.state();
+    let turn = QUERIES.take_turn().await;
+    let state = ctx.cluster.control.state();
+    let (view, known) = (ctx.clone(), Arc::clone(&state));
+    let checked = turn.run(move || check_candidate(&view, &known, request));
+    let CheckedCandidate {
+        mut reply,
+        mut problems,
+        valid_text,
+    } = checked.await?;
+    if let Some(new) = &valid_text {
+        let base = state.history().get(Revision(reply.base));
+        let old = base.filter(|_| reply.change_count > 0).map(|it| &*it.text);
+        let router = &ctx.identity.router;
+        let found = turn.review(ReviewRequest { old, new, router }).await?;
+        reply.access.splice(..0, found.access_changes);
+        problems = problems.with_problems(found.problems);
+    }
+    reply.problems = problems.listed().iter().map(config_problem_row).collect();
+    Ok(reply)
+}
+
+fn check_candidate(
+    ctx: &NodeView,
+    state: &ControlState,
+    request: PreviewConfigRequest,
+) -> Result<CheckedCandidate, ApiError> {
     let revision = state.revision();
     let base = request.base.map_or(revision, Revision);
     let record = history_record(state, base)?;
@@ -64,20 +100,18 @@ pub(crate) fn preview_config(
         reply.changes = config_change_rows(&changes);
         reply.json = Some(config::json::config_to_json(&candidate).to_string());
     }
-    let (valid, mut problems) =
-        config::parse_and_validate_with_counts(&replace_masks_with_dummy_secrets(&reply.text));
-    if let Some(valid) = valid {
-        let is_changed = reply.change_count > 0;
-        let old =
-            is_changed.then(|| validated_revision(state, Revision(reply.base), &ctx.config_cache));
-        let found = review_config(old.flatten().as_deref(), &valid, Some(&ctx.identity.router));
-        (reply.access, problems) = (found.access_changes, problems.with_problems(found.problems));
+    let text = replace_masks_with_dummy_secrets(&reply.text);
+    let (valid, mut problems) = config::parse_and_validate_with_counts(&text);
+    if let Some(valid) = &valid {
         let leases = &ctx.running_config.get().leases;
-        problems = problems.with_problems(lease_conflicts(&valid, &ctx.identity.router, leases));
-        reply.access.extend(credentials);
+        problems = problems.with_problems(lease_conflicts(valid, &ctx.identity.router, leases));
+        reply.access = credentials;
     }
-    reply.problems = problems.listed().iter().map(config_problem_row).collect();
-    Ok(reply)
+    Ok(CheckedCandidate {
+        reply,
+        problems,
+        valid_text: valid.map(|_| text),
+    })
 }
 
 /// The configuration of `record` as clients see it: without its secrets, including those in comments.

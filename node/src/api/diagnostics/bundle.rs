@@ -11,7 +11,8 @@ use proto::ops::{SupportBundleReply, SupportBundleRequest};
 use types::stat::MetricFamily;
 
 use crate::api::Api;
-use crate::api::configure::commit::{run_blocking, show_config_reply};
+use crate::api::configure::commit::show_config_reply;
+use crate::api::configure::queue::run_blocking;
 
 const PROC_FILES: [&str; 8] = [
     "version",

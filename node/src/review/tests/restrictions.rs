@@ -295,6 +295,14 @@ fn restriction_behind_a_wider_allow_rule_is_an_error() {
         let parts = ["error", "earlier rule 10", "'delete firewall rule 20'"];
         assert_only_problem(&review(wide, restriction), &parts);
     }
+    // Rule 30 repeats a part of rule 20, and rule 10 is an exception to both.
+    let repeated = [
+        rule(10, "destination 198.51.100.7, action allow"),
+        rule(20, "tenant staff, action drop"),
+        rule(30, "tenant staff, source 192.0.2.9, action drop"),
+    ];
+    let found = review_config(None, &office(&repeated.join(";")), None);
+    assert_only_problem(&found, &["warning", "rule 30", "can never match"]);
     let exception = "source 192.0.2.9, destination 198.51.100.7, action allow";
     assert_eq!(
         review(exception, "destination 198.51.100.7, action drop").problems,

@@ -1,0 +1,172 @@
+//! Configurations at the documented limits, and beyond the memory that a node may use for one.
+
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::Pair;
+use integration::reply::string_field;
+use integration::sockets::connect_client_to_server;
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::SERVER;
+
+use crate::TANDEM_BINARY;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(candidate_that_exhausts_its_review_is_refused).mark_as_slow(),
+    case!(each_limit_fits_in_a_gibibyte)
+        .mark_as_slow()
+        .run_alone(),
+    case!(each_pair_of_limits_fits_in_a_gibibyte)
+        .mark_as_slow()
+        .run_alone(),
+];
+
+const EXTREMES: &str = include_str!("large_configs/extremes.txt");
+const SPARE_BYTES: u64 = 1 << 30;
+
+/// The name and the text of each part of [`EXTREMES`].
+fn extremes() -> Vec<(&'static str, &'static str)> {
+    let parts = EXTREMES.split("\n= ").skip(1);
+    parts.filter_map(|it| it.split_once('\n')).collect()
+}
+
+fn fill_placeholders(lines: &str, index: u32, number: u32) -> String {
+    let key = [number.to_be_bytes(); 8].concat();
+    let [.., high, low] = index.to_be_bytes();
+    let values = [
+        ("{i}", index.to_string()),
+        ("{n}", number.to_string()),
+        ("{few}", (2 + index % 90).to_string()),
+        ("{client}", format!("192.0.2.{}", 20 + index % 70)),
+        (
+            "{server}",
+            Ipv4Addr::from_bits(0xc613_0000 + 2 * index % 0x1_0000).to_string(),
+        ),
+        (
+            "{server6}",
+            format!(
+                "2001:db8:{}::{:x}",
+                100 + index / 30_000,
+                2 * (index % 30_000) + 1
+            ),
+        ),
+        ("{port}", (1_000 + 2 * index).to_string()),
+        (
+            "{subnet}",
+            Ipv4Addr::from_bits(0xc612_0401 + 8 * index).to_string(),
+        ),
+        ("{user}", format!("{}.{low}", 64 + u16::from(high))),
+        ("{mac}", format!("02:01:00:00:{high:02x}:{low:02x}")),
+        ("{key}", data_encoding::BASE64.encode(&key)),
+    ];
+    let text = values
+        .iter()
+        .fold(lines.to_owned(), |text, it| text.replace(it.0, &it.1));
+    if text.contains("NODE") {
+        return ["a", "b"].map(|it| text.replace("NODE", it)).concat();
+    }
+    text
+}
+
+/// The settings of `parts`, which share the limits equally.
+fn expand(parts: &[(&str, &str)]) -> Result<String> {
+    let (mut text, mut number) = ("config authority\n".to_owned(), 10);
+    for block in parts.iter().flat_map(|it| it.1.split("* ").skip(1)) {
+        let (count, lines) = block.split_once('\n').context("a block has no lines")?;
+        let count = count.parse::<u32>()?.div_ceil(parts.len().try_into()?);
+        for index in 2..2 + count {
+            number += 1;
+            text += &fill_placeholders(lines, index, number);
+        }
+    }
+    Ok(text + "exit\n")
+}
+
+/// Starts a pair whose nodes may allocate [`SPARE_BYTES`] more. Returns its active side and its configuration.
+fn start_limited_pair(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side, String)> {
+    let (pair, active) = Pair::start_with_settings(sandbox, program, "")?;
+    for side in [active, active.other()] {
+        let pid = pair.process_id(Member::Node(side))?;
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let used = status
+            .lines()
+            .find_map(|it| it.strip_prefix("VmData:")?.strip_suffix("kB"));
+        let limit = used.context("no VmData")?.trim().parse::<u64>()? * 1_024 + SPARE_BYTES;
+        let arguments = [format!("--pid={pid}"), format!("--data={limit}")];
+        ensure!(Command::new("prlimit").args(arguments).status()?.success());
+    }
+    let base = string_field(&pair.show(active, "config")?, "text");
+    Ok((pair, active, base))
+}
+
+fn candidate_that_exhausts_its_review_is_refused(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, mut text) = start_limited_pair(sandbox, TANDEM_BINARY)?;
+    for index in 0..20_000 {
+        let (address, port) = (
+            Ipv4Addr::from_bits(0xc613_0000 + 2 * index),
+            1_000 + 2 * index,
+        );
+        writeln!(text, "config authority service large address {address}/32")?;
+        writeln!(
+            text,
+            "config authority service large transport tcp port-range {port}"
+        )?;
+    }
+    pair.commit(active, &text)?
+        .expect_exit(1, &["more than 900 MiB"])?;
+    pair.check_running()?;
+    connect_client_to_server(&pair.network, SERVER.into()).map(drop)
+}
+
+/// Validates each of `combinations`. With an optimised `TANDEM_PROGRAM`, also commits it and takes it back.
+fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -> Result<()> {
+    let optimised = std::env::var("TANDEM_PROGRAM").ok();
+    if optimised.is_none() {
+        println!(
+            "skipped: commits of the largest configurations (need an optimised TANDEM_PROGRAM)"
+        );
+    }
+    let program = optimised.as_deref().unwrap_or(TANDEM_BINARY);
+    let (mut pair, active, base) = start_limited_pair(sandbox, program)?;
+    let file = pair.directory().join("large.conf");
+    for parts in combinations {
+        let names: Vec<_> = parts.iter().map(|it| it.0).collect();
+        let (text, start) = ([base.as_str(), &expand(&parts)?].concat(), Instant::now());
+        std::fs::write(&file, &text)?;
+        let mut validate = Command::new("prlimit");
+        validate.args([&format!("--data={SPARE_BYTES}"), program, "validate"]);
+        let output = validate.arg(&file).output()?;
+        let said =
+            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{names:?}: {said:.2000}");
+        let validated = start.elapsed();
+        for text in [&text, &base].into_iter().filter(|_| optimised.is_some()) {
+            let committed = pair.commit(active, text)?.expect_exit(0, &[]);
+            committed.with_context(|| format!("{names:?}"))?;
+            pair.check_running()?;
+        }
+        println!(
+            "{names:?}: validated after {validated:.1?}, done after {:.1?}",
+            start.elapsed()
+        );
+    }
+    connect_client_to_server(&pair.network, SERVER.into()).map(drop)
+}
+
+fn each_limit_fits_in_a_gibibyte(sandbox: &Sandbox) -> Result<()> {
+    check_combinations(sandbox, extremes().into_iter().map(|it| vec![it]).collect())
+}
+
+fn each_pair_of_limits_fits_in_a_gibibyte(sandbox: &Sandbox) -> Result<()> {
+    let (mut rest, mut pairs) = (extremes(), Vec::new());
+    while let Some(last) = rest.pop() {
+        pairs.extend(rest.iter().map(|it| vec![*it, last]));
+    }
+    check_combinations(sandbox, pairs)
+}

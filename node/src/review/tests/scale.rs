@@ -1,0 +1,124 @@
+//! Reviews of large sites. The work limit counts steps, so these tests do not depend on the machine.
+
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+
+use super::*;
+
+/// A pair with a LAN, an uplink and the settings `lines`.
+fn site_with(lines: &str) -> Valid {
+    let mut text = "config authority
+        name site
+        tenant lan name lan
+        service internet address 0.0.0.0/0
+        service internet access-policy lan permission allow
+        router pair service-route internet service-name internet
+        router pair service-route internet next-hop a wan interface wan
+        router pair node a device-interface lan interface-name lan0
+        router pair node a device-interface lan network-interface lan tenant lan
+        router pair node a device-interface lan network-interface lan address 192.0.2.1 prefix-length 24
+        router pair node a device-interface wan interface-name wan0
+        router pair node a device-interface wan network-interface wan source-nat true
+        router pair node a device-interface wan network-interface wan address 203.0.113.1 prefix-length 24
+        router pair node a device-interface wan network-interface wan address 203.0.113.1 gateway 203.0.113.10
+        "
+    .to_owned();
+    writeln!(text, "{lines}\nexit").unwrap();
+    config::check(&text).unwrap()
+}
+
+fn repeated(count: u32, lines: impl Fn(u32) -> String) -> String {
+    (0..count).map(|it| lines(it) + "\n").collect()
+}
+
+fn address(base: [u8; 4], offset: u32) -> Ipv4Addr {
+    Ipv4Addr::from_bits(u32::from_be_bytes(base) + offset)
+}
+
+fn vlans(count: u32) -> String {
+    repeated(count, |it| {
+        format!(
+            "tenant t{it} name t{it}\nservice internet access-policy t{it} permission allow
+             router pair node a device-interface lan network-interface v{it}
+             vlan {}\ntenant t{it}\naddress {} prefix-length 29\nexit",
+            it + 2,
+            address([198, 18, 4, 1], 8 * it)
+        )
+    })
+}
+
+fn forwards(count: u32) -> String {
+    repeated(count, |it| {
+        let port = 20_000 + it;
+        format!(
+            "service f{it} interface-address wan\nservice f{it} scope public
+             service f{it} transport tcp port-range {port} end-port {port}
+             router pair service-route f{it}\nservice-name f{it}\nnat-target 192.0.2.{}\nexit",
+            10 + it % 80
+        )
+    })
+}
+
+const ONE_MORE_RULE: &str = "
+    firewall rule 5\ntenant t7\ndestination 192.0.2.9\nprotocol tcp\ndestination-port 22\naction allow\nexit";
+
+#[test]
+fn many_vlans_and_forwards_are_reviewed_completely() {
+    let site = vlans(1_000) + &forwards(1_000);
+    let review = review_config(
+        Some(&site_with(&site)),
+        &site_with(&(site + ONE_MORE_RULE)),
+        None,
+    );
+    assert_eq!(review.problems, []);
+    assert_eq!(review.access_changes, ["t7 gains TCP 22 to 192.0.2.9"]);
+}
+
+#[test]
+fn large_set_in_many_rules_and_sets_is_reviewed_completely() {
+    let members = repeated(20_000, |it| {
+        format!(
+            "address-set listed address {}",
+            address([198, 19, 0, 0], 2 * it)
+        )
+    });
+    let rules = repeated(1_000, |it| {
+        format!(
+            "address-set s{it} address listed\naddress-set s{it} address {}
+             firewall rule {}\ndestination s{it}\ndestination-port {}\naction drop\nexit",
+            address([198, 19, 200, 0], it),
+            10 + it,
+            1_000 + it
+        )
+    });
+    let review = review_config(None, &site_with(&(members + &rules)), None);
+    assert_eq!(review.problems, []);
+}
+
+#[test]
+fn assertion_and_change_are_checked_in_a_policy_that_is_too_large_as_a_whole() {
+    // Each of the first rules divides the flows of each of the others.
+    let crossing = repeated(9_000, |it| {
+        format!(
+            "firewall rule {}\nsource {}\ndestination-port 80\naction drop\nexit
+             firewall rule {}\ndestination {}\ndestination-port 80\naction allow\nexit",
+            10 + it,
+            address([198, 19, 0, 0], 2 * it),
+            10_000 + it,
+            address([198, 19, 128, 0], 2 * it)
+        )
+    });
+    let assertion = "firewall assertion closed\ndestination subnet:lan\ndestination-port 22\nreaches never\nexit\n";
+    let site = vlans(10) + &crossing + assertion;
+    let review = review_config(
+        Some(&site_with(&site)),
+        &site_with(&(site + ONE_MORE_RULE)),
+        None,
+    );
+    assert_eq!(review.access_changes, ["t7 gains TCP 22 to 192.0.2.9"]);
+    let problems: Vec<_> = review.problems.iter().map(ToString::to_string).collect();
+    assert!(
+        matches!(&problems[..], [broken, large] if broken.contains("tenant t7") && large.contains("too large")),
+        "{problems:#?}"
+    );
+}
