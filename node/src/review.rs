@@ -176,7 +176,7 @@ impl NodeConfigReviewer<'_> {
         }
         let fetched = self.placeholders.for_fetched_address_sets(self.valid);
         let compiler = FirewallCompiler::new(firewall, self.router, &fetched);
-        let compile = |assertion: &ReachabilityAssertion| {
+        let convert = |assertion: &ReachabilityAssertion| {
             let expectation = match assertion.expectation {
                 AssertionExpectation::Never => ExpectedDelivery::Never,
                 AssertionExpectation::Always => ExpectedDelivery::Always,
@@ -190,8 +190,8 @@ impl NodeConfigReviewer<'_> {
                 includes_router,
             }
         };
-        let compiled: Vec<_> = firewall.assertions.iter().map(compile).collect();
-        let results = analysis.check_assertions(reach, &compiled);
+        let assertions: Vec<_> = firewall.assertions.iter().map(convert).collect();
+        let results = analysis.check_assertions(reach, &assertions);
         let problem = |(assertion, result)| match result {
             _ if analysis.is_work_limit_reached() => {
                 Some(messages::unchecked_assertion_problem(assertion))

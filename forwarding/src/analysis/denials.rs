@@ -128,8 +128,8 @@ impl<'a> DenialLists<'a> {
             if !diagrams.try_spend(1 + 2 * matching.len()) {
                 return Node::NO_FLOWS;
             }
-            let passes = |it: &usize| self.rules.get(*it).is_some_and(|it| denial.yields_to(it));
-            let passing: Vec<_> = matching.iter().copied().filter(passes).collect();
+            let is_named = |it: &usize| self.rules.get(*it).is_some_and(|it| denial.yields_to(it));
+            let passing: Vec<_> = matching.iter().copied().filter(is_named).collect();
             if passing.is_empty() {
                 return denial.flows;
             }

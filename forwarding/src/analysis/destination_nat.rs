@@ -161,10 +161,10 @@ impl<'a, 'd> ReachabilityBuilder<'a, 'd> {
             .map(before_nat)
             .chain([ports])
             .map(|it| (Field::Transport, it));
-        let parts = by_address.into_iter().chain(by_transport);
-        let parts = parts.map(|(field, values)| self.diagrams.flows_with(field, &values));
+        let divisions = by_address.into_iter().chain(by_transport);
+        let divisions = divisions.map(|(field, values)| self.diagrams.flows_with(field, &values));
         let mut classes = vec![flows];
-        for part in parts.chain([private]).collect::<Vec<_>>() {
+        for part in divisions.chain([private]).collect::<Vec<_>>() {
             let split = |it| {
                 [
                     self.diagrams.restrict(it, part),

@@ -317,22 +317,16 @@ impl ServiceReachabilityFacts<'_> {
             return Vec::new();
         }
         let families = [(self.families.0, true), (self.families.1, false)];
-        let senders = families.map(|(is_served, is_ipv4)| match is_served {
-            true => reach.senders.of_family(is_ipv4),
-            false => Node::NO_FLOWS,
-        });
+        let served = families.into_iter().filter(|it| it.0);
+        let senders: Vec<_> = served.map(|it| reach.senders.of_family(it.1)).collect();
         let senders = diagrams.union(&senders);
         // Denials decide first.
         let deciding = entries.iter().enumerate().map(|(position, entry)| {
-            let (rank, flows) = match entry.allow {
-                true => (
-                    entries.len() + position,
-                    reach.conditions.of_entries(diagrams, [entry]),
-                ),
-                false => (
-                    position,
-                    reach.conditions.denied_at(diagrams, access, position),
-                ),
+            let rank = position + usize::from(entry.allow) * entries.len();
+            let flows = if entry.allow {
+                reach.conditions.of_entries(diagrams, [entry])
+            } else {
+                reach.conditions.denied_at(diagrams, access, position)
             };
             diagrams.restrict(Node::rule_leaf(rank, entry.allow), flows)
         });

@@ -92,10 +92,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         let own = self.input.topology.own_address(key.dst.ip);
         let own =
             own.filter(|_| decider.can_forward_untranslated(sender.interface, selection, key));
-        let Some((own, matched)) = own.zip(selection.service) else {
+        let Some((own, selected)) = own.zip(selection.service) else {
             return true;
         };
-        let mut parts = vec![self.allowed_by(&matched.service.access).0];
+        let mut parts = vec![self.allowed_by(&selected.service.access).0];
         let matches = self
             .firewall
             .first_matches(self.diagrams, flows, Node::NO_FLOWS);

@@ -277,6 +277,10 @@ pub struct OwnAddress {
 
 /// The data plane configuration, with the lookup tables of interfaces and addresses that packet processing needs.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each lets the packet path skip another feature"
+)]
 pub struct Topology {
     /// The data plane configuration from which the lookup tables were built.
     pub plan: Plan,

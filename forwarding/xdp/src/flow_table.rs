@@ -115,7 +115,7 @@ fn set_parts(outer: BorrowedFd<'_>, first_index: u32, parts: Option<&Parts>) -> 
             thread.spawn_scoped(scope, move || set_inner_map(outer, first_index + part, map))
         };
         let threads = (0..PART_COUNT).map(set).collect::<io::Result<Vec<_>>>()?;
-        let mut results = threads.into_iter().map(|it| it.join());
+        let mut results = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         results.try_for_each(|it| it.unwrap_or_else(|_| Err(io::ErrorKind::Other.into())))
     })
 }

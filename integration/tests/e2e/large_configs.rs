@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::process::Command;
-use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
@@ -14,6 +13,7 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
+use runtime::Clock;
 
 use crate::TANDEM_BINARY;
 
@@ -134,10 +134,10 @@ fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -
     }
     let program = optimised.as_deref().unwrap_or(TANDEM_BINARY);
     let (mut pair, active, base) = start_limited_pair(sandbox, program)?;
-    let file = pair.directory().join("large.conf");
+    let (file, clock) = (pair.directory().join("large.conf"), Clock::start());
     for parts in combinations {
         let names: Vec<_> = parts.iter().map(|it| it.0).collect();
-        let (text, start) = ([base.as_str(), &expand(&parts)?].concat(), Instant::now());
+        let (text, start) = ([base.as_str(), &expand(&parts)?].concat(), clock.now());
         std::fs::write(&file, &text)?;
         let mut validate = Command::new("prlimit");
         validate.args([&format!("--data={SPARE_BYTES}"), program, "validate"]);
@@ -145,7 +145,7 @@ fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -
         let said =
             String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{names:?}: {said:.2000}");
-        let validated = start.elapsed();
+        let validated = clock.now() - start;
         for text in [&text, &base].into_iter().filter(|_| optimised.is_some()) {
             let committed = pair.commit(active, text)?.expect_exit(0, &[]);
             committed.with_context(|| format!("{names:?}"))?;
@@ -153,7 +153,7 @@ fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -
         }
         println!(
             "{names:?}: validated after {validated:.1?}, done after {:.1?}",
-            start.elapsed()
+            clock.now() - start
         );
     }
     connect_client_to_server(&pair.network, SERVER.into()).map(drop)

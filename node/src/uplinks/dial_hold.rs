@@ -81,23 +81,29 @@ mod tests {
 
     #[test]
     fn frames_that_end_a_session_wait_until_the_line_has_forwarded_for_a_while() {
-        let padi = discovery_frame(discovery::PADI, MacAddr::BROADCAST);
-        let [pado, padt, padr] = [discovery::PADO, discovery::PADT, discovery::PADR]
+        let initiation = discovery_frame(discovery::PADI, MacAddr::BROADCAST);
+        let [offer, termination, request] = [discovery::PADO, discovery::PADT, discovery::PADR]
             .map(|code| discovery_frame(code, MacAddr([4; 6])));
         let (mut hold, start) = (DialHold::default(), Instant::START);
-        let sent = hold.release(vec![padt.clone(), padi.clone()], false, start);
-        assert_eq!(sent, std::slice::from_ref(&padi));
-        hold.on_received(&padi, start);
+        let sent = hold.release(vec![termination.clone(), initiation.clone()], false, start);
+        assert_eq!(sent, std::slice::from_ref(&initiation));
+        hold.on_received(&initiation, start);
         assert_eq!(hold.next_deadline(), None);
 
         let opened = start + Duration::from_secs(30);
-        hold.on_received(&pado, opened);
-        assert!(hold.release(vec![padr.clone()], false, opened).is_empty());
+        hold.on_received(&offer, opened);
+        assert!(
+            hold.release(vec![request.clone()], false, opened)
+                .is_empty()
+        );
         let due = hold.next_deadline().unwrap();
-        assert_eq!(hold.release(Vec::new(), false, due), [padt, padr.clone()]);
+        assert_eq!(
+            hold.release(Vec::new(), false, due),
+            [termination, request.clone()]
+        );
         assert_eq!(hold.next_deadline(), None);
 
-        let sent = DialHold::default().release(vec![padr.clone()], true, start);
-        assert_eq!(sent, [padr]);
+        let sent = DialHold::default().release(vec![request.clone()], true, start);
+        assert_eq!(sent, [request]);
     }
 }

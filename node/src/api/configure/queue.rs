@@ -65,7 +65,7 @@ mod tests {
     #[tokio::test]
     async fn next_request_waits_for_the_work_of_a_caller_that_left() {
         static QUEUE: Queue = Queue(Mutex::const_new(()));
-        let (release, released) = mpsc::channel::<()>();
+        let (release, released) = mpsc::sync_channel::<()>(1);
         let turn = QUEUE.take_turn().await;
         let left = turn.run(move || Ok(released.recv())).now_or_never();
         assert!(left.is_none());

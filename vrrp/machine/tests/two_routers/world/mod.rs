@@ -35,6 +35,10 @@ pub fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is an independent fault"
+)]
 pub struct Simulation {
     pub now: Instant,
     pub nodes: [Node; 2],
