@@ -21,6 +21,8 @@ pub(super) struct EquivalentDestinations<'a> {
     pub(super) sample_address: IpAddr,
     /// The number of services that cover these addresses.
     pub(super) service_count: usize,
+    /// The number of port ranges and denying services, through which the pipeline searches one by one.
+    pub(super) unindexed_count: usize,
     /// The protocols and ports, as sets of transport keys, each with the service that it selects, if any.
     pub(super) services_by_transport_range: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
 }
@@ -231,10 +233,12 @@ impl AnalysisInput {
         let groups = groups
             .into_values()
             .map(|(keys, service)| (RangeSet::from_iter(keys), service));
+        let has_range = |it: &&ServiceMatch<'_>| it.transport.is_none_or(|it| it.ports.len() > 1);
         EquivalentDestinations {
             addresses,
             sample_address,
             service_count: services.len(),
+            unindexed_count: denied.len() + services.iter().filter(has_range).count(),
             services_by_transport_range: groups.collect(),
         }
     }

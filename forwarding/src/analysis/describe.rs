@@ -20,6 +20,9 @@ use super::target::{DeliveryTarget, DestinationNat};
 /// The maximum number of items that a sentence lists before "and N more".
 const MAX_LISTED_ITEMS: usize = 4;
 
+/// The number of sentences that a review shows.
+pub const MAX_LISTED_CHANGES: usize = 40;
+
 const MAX_DESCRIBED_RANGES: usize = 1_000;
 
 /// Formats access changes and flows as sentences, using names for known address sets.
@@ -42,8 +45,11 @@ impl FlowFormatter {
     }
 
     /// Formats one sentence for each access change, gains first. Senders with the same change share a sentence.
+    ///
+    /// The first [`MAX_LISTED_CHANGES`] sentences cover as many kinds of change and interfaces as they can.
     pub fn describe_changes(&self, changes: &[AccessChange]) -> Vec<String> {
         let (mut order, mut subjects) = (Vec::new(), BTreeMap::new());
+        let mut topic_counts = BTreeMap::new();
         // Each port forward is a change on every interface, and formatting is slow, so each text is formatted once.
         let (mut traffic_texts, mut sender_texts) = (BTreeMap::new(), BTreeMap::new());
         for change in changes {
@@ -54,7 +60,9 @@ impl FlowFormatter {
                 .or_insert_with(|| self.describe_traffic(change));
             let key = (change.kind, traffic.clone());
             let (who, known) = subjects.entry(key.clone()).or_insert_with(|| {
-                order.push(key);
+                let topic = (change.kind, &change.ingress, change.target.is_forwarded());
+                let earlier = topic_counts.entry(topic).and_modify(|it| *it += 1);
+                order.push((*earlier.or_insert(0_usize), order.len(), key));
                 (Vec::new(), BTreeSet::new())
             });
             let tenant = (&change.tenant, change.is_tenant_on_other_interfaces);
@@ -66,8 +74,11 @@ impl FlowFormatter {
                 who.push(subject.clone());
             }
         }
-        order.sort_by_key(|(kind, _)| *kind);
-        let sentence = |key: (ChangeKind, String)| {
+        order.sort_by_key(|(earlier, position, (kind, _))| (*earlier, *kind, *position));
+        for part in order.chunks_mut(MAX_LISTED_CHANGES) {
+            part.sort_by_key(|(_, position, (kind, _))| (*kind, *position));
+        }
+        let sentence = |(_, _, key): (usize, usize, (ChangeKind, String))| {
             let (who, _) = subjects.get(&key)?;
             let verb = match key.0 {
                 ChangeKind::Gains | ChangeKind::GainsOtherPaths => "gain",
@@ -177,7 +188,9 @@ impl FlowFormatter {
         let is_name = |item: &String| self.named_sets.iter().any(|(_, name)| name == item);
         if excluded.is_empty() {
             any
-        } else if excluded.len() < included.len() || excluded.iter().all(is_name) {
+        } else if is_larger(set, &others)
+            && (excluded.len() < included.len() || excluded.iter().all(is_name))
+        {
             format!("{any} except {}", join_abbreviated(&excluded))
         } else {
             join_abbreviated(&included)
@@ -281,6 +294,18 @@ impl FlowFormatter {
             DeliveryTarget::Host(_, Some(port)) => format!(", forwarded to port {port}"),
         }
     }
+}
+
+/// Whether `one` has more members than `other`.
+fn is_larger(one: &RangeSet, other: &RangeSet) -> bool {
+    let size = |set: &RangeSet| {
+        let sizes = set
+            .ranges()
+            .iter()
+            .map(|it| (it.1 - it.0).saturating_add(1));
+        sizes.fold(0, u128::saturating_add)
+    };
+    size(one) > size(other)
 }
 
 fn describe_source_nat(translation: SourceTranslation) -> String {

@@ -42,7 +42,7 @@ use crate::pipeline::ForwardingDecider;
 
 pub use assertion::{Assertion, AssertionResult, Counterexample, ExpectedDelivery};
 pub use change_list::{AccessChange, ChangeKind};
-pub use describe::FlowFormatter;
+pub use describe::{FlowFormatter, MAX_LISTED_CHANGES};
 pub use fields::FlowRanges;
 pub use findings::PolicyFinding;
 pub use matrix::{DestinationNetwork, NetworkAccess};

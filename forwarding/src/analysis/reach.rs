@@ -234,10 +234,11 @@ impl<'a> ReachabilityBuilder<'a, '_> {
     fn add_service_flows(&mut self) {
         for class in self.input.destination_classes() {
             let destination = self.input.destination_class(class);
-            if !self
-                .diagrams
-                .try_spend(STEPS_PER_SERVICE * (1 + destination.service_count))
-            {
+            let searches =
+                destination.services_by_transport_range.len() * self.senders.groups.len();
+            let steps = STEPS_PER_SERVICE * (1 + destination.service_count)
+                + (searches + destination.service_count) * destination.unindexed_count / 4;
+            if !self.diagrams.try_spend(steps) {
                 return;
             }
             self.service_facts.record_destination(&destination);

@@ -93,8 +93,8 @@ pub(crate) fn compile(
         limits: router.session_limits,
     };
     super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());
+    super::mdns::join_mdns_multicast_groups(node, &mut plan.interfaces);
     for interface in &mut plan.interfaces {
-        super::mdns::join_mdns_multicast_groups(node, interface);
         if super::multicast::is_enabled(router, interface.giid) {
             interface
                 .extra_multicast_macs

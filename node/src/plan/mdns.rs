@@ -33,10 +33,14 @@ pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Link, MdnsLi
 }
 
 /// Makes `interface` receive the mDNS groups, if the relay runs on it.
-pub(super) fn join_mdns_multicast_groups(node: &Node, interface: &mut InterfacePlan) {
-    if relaying_interfaces(node).any(|it| it.giid == interface.giid) {
-        let groups = [wire::mdns::GROUP_V4.into(), wire::mdns::GROUP_V6.into()];
-        let macs = groups.map(|it| wire::mdns::multicast_group_addresses(it).0);
+pub(super) fn join_mdns_multicast_groups(node: &Node, interfaces: &mut [InterfacePlan]) {
+    let relaying: Vec<_> = relaying_interfaces(node).map(|it| it.giid).collect();
+    let groups = [wire::mdns::GROUP_V4.into(), wire::mdns::GROUP_V6.into()];
+    let macs = groups.map(|it| wire::mdns::multicast_group_addresses(it).0);
+    for interface in interfaces
+        .iter_mut()
+        .filter(|it| relaying.contains(&it.giid))
+    {
         interface.extra_multicast_macs.extend(macs);
     }
 }

@@ -80,7 +80,9 @@ pub(super) fn is_tunnelled(authority: &Authority, service: &Service) -> bool {
         .services
         .iter()
         .chain(&authority.disabled_services);
-    service.uses_peer_encryption && all.filter(|it| it.security_policy.is_some()).any(covers)
+    service.uses_peer_encryption
+        && !authority.security_policies.is_empty()
+        && all.filter(|it| it.security_policy.is_some()).any(covers)
 }
 
 /// Compiles the preferences by which `service` chooses among the SVR paths to `peers`.

@@ -188,7 +188,7 @@ impl Message {
             OPTION_REQUEST => self.requested_options = parse_list(body, u16::from_be_bytes)?,
             OPTION_PREFERENCE => self.preference = u8::from_be_bytes(body.try_into().ok()?),
             OPTION_ELAPSED_TIME => {
-                self.elapsed_cs = Some(u16::from_be_bytes(body.try_into().ok()?))
+                self.elapsed_cs = Some(u16::from_be_bytes(body.try_into().ok()?));
             }
             OPTION_STATUS => self.status = Status::parse(body)?,
             OPTION_RESOLVERS => self.resolvers = parse_list(body, Ipv6Addr::from_octets)?,

@@ -122,3 +122,31 @@ fn assertion_and_change_are_checked_in_a_policy_that_is_too_large_as_a_whole() {
         "{problems:#?}"
     );
 }
+
+#[test]
+fn long_list_of_gains_hides_no_loss() {
+    let old = vlans(10);
+    let new = old.replace("service internet access-policy t7 permission allow", "") + &forwards(60);
+    let changes = review_config(Some(&site_with(&old)), &site_with(&new), None).access_changes;
+    assert_eq!(changes.len(), MAX_LISTED_ITEMS + 1);
+    assert!(
+        changes
+            .iter()
+            .any(|it| it.starts_with("t7 loses all traffic")),
+        "{changes:#?}"
+    );
+}
+
+#[test]
+fn few_networks_among_many_are_not_described_by_the_rest_of_the_internet() {
+    let site = vlans(120);
+    let rule =
+        "firewall rule 5\nsource 192.0.2.9\ndestination 198.18.4.0/22\ndestination 198.18.9.0/24
+                destination !198.18.4.64/26\negress-interface !wan\naction allow\nexit";
+    let review = review_config(Some(&site_with(&site)), &site_with(&(site + rule)), None);
+    let changes = review.access_changes;
+    assert!(
+        !changes.is_empty() && changes.iter().all(|it| !it.contains("except")),
+        "{changes:#?}"
+    );
+}
