@@ -32,7 +32,7 @@ pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Link, MdnsLi
     links
 }
 
-/// Makes `interface` receive the mDNS groups, if the relay runs on it.
+/// Makes those `interfaces` on which the relay runs receive the mDNS groups.
 pub(super) fn join_mdns_multicast_groups(node: &Node, interfaces: &mut [InterfacePlan]) {
     let relaying: Vec<_> = relaying_interfaces(node).map(|it| it.giid).collect();
     let groups = [wire::mdns::GROUP_V4.into(), wire::mdns::GROUP_V6.into()];
