@@ -70,8 +70,7 @@ pub fn replace_unless_hung(
     readers: ReadAccess,
 ) -> Result<(), FileError> {
     let (owned_path, content) = (path.to_owned(), content.to_owned());
-    write_unless_hung(path, move || Ok(replace(&owned_path, &content, readers)?))
-        .map_err(file_error("write", path))
+    change_unless_hung(path, move || replace(&owned_path, &content, readers))
 }
 
 /// Removes any file at `path`, and creates, writes and syncs a new one, as the first step of [`replace`]. A partial
@@ -118,8 +117,16 @@ pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
 /// Like [`check_writable`], but a hung disk counts as unwritable.
 pub fn check_writable_unless_hung(path: &Path, bytes: usize) -> Result<(), FileError> {
     let owned_path = path.to_owned();
-    write_unless_hung(path, move || Ok(check_writable(&owned_path, bytes)?))
-        .map_err(file_error("write", path))
+    change_unless_hung(path, move || check_writable(&owned_path, bytes))
+}
+
+/// Like [`write_unless_hung`], and keeps the file and the operation that the error of `change` names.
+fn change_unless_hung(
+    path: &Path,
+    change: impl FnOnce() -> Result<(), FileError> + Send + 'static,
+) -> Result<(), FileError> {
+    write_unless_hung(path, move || change().map_err(io::Error::other))
+        .map_err(|it| it.downcast().unwrap_or_else(file_error("write", path)))
 }
 
 fn remove_if_exists(path: &Path) -> Result<(), FileError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use types::{Epoch, Instant, SwitchoverReason};
-use vrrp_machine::Event;
+use vrrp_machine::{Event, Standing};
 
 use self::script::{Fault, arb_fault};
 use crate::two_routers::fixtures::ADVERT_INTERVAL;
@@ -353,7 +353,9 @@ impl FaultSimulation {
                     "node {node} lost the role to one without a link"
                 );
             }
-            self.was_active[node] = has_all && this.is_active(now);
+            // A node that has heard nobody yields to a serving one, whatever their links are.
+            let is_established = this.group.standing() == Standing::Established;
+            self.was_active[node] = has_all && this.is_active(now) && is_established;
             let keeps = is_healthy
                 && this.is_active(now)
                 && (is_settled || other.forwarding_epoch.is_none());
