@@ -226,16 +226,10 @@ fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut benc
     bench.install_flow(&flow);
     assert!(bench.forward_frame(&frame).is_some());
 
-    let source = |frame: Option<Vec<u8>>| frame.map(|frame| frame[6..12].to_vec());
-    assert_eq!(
-        source(bench.forward_frame(&frame)),
-        Some(VIRTUAL_MAC.0.to_vec())
-    );
+    let source = |frame: Option<Vec<u8>>| frame.unwrap()[6..12].to_vec();
+    assert_eq!(source(bench.forward_frame(&frame)), VIRTUAL_MAC.0);
     bench.epoch_fence.start_drain();
-    assert_eq!(
-        source(bench.forward_frame(&frame)),
-        Some(DEVICE_MAC.0.to_vec())
-    );
+    assert_eq!(source(bench.forward_frame(&frame)), DEVICE_MAC.0);
     let usual = next_hop_via(bench.device, 1_500);
     let with_one_mac = xdp::NextHop {
         device_mac: None,

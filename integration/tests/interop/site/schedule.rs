@@ -113,15 +113,6 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     let lans = layout.lans();
     let vlan_ids = lans.iter().filter_map(|it| it.vlan);
     let vlans: Vec<_> = vlan_ids.map(NodeFault::DeadVlan).collect();
-    let mut providers = Vec::new();
-    for uplink in layout.uplinks() {
-        let fault = |it| Fault::Provider(uplink.device, it);
-        providers.push(fault(ProviderFault::Unreachable));
-        providers.extend(uplink.uses_dhcp.then_some(fault(ProviderFault::DhcpDown)));
-        // Only probes can judge an uplink that no session uses.
-        let is_judged = uplink.device == WAN_DEVICE || layout.probes_hosts_beyond_gateways();
-        providers.extend(is_judged.then_some(fault(ProviderFault::NoTransit)));
-    }
     let mut servers = vec![Fault::ResolverDown];
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));
     let switch_off = [false, true].map(|with_ha_link| Fault::SwitchOff { with_ha_link });
@@ -155,12 +146,25 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
             ],
         ),
         switch_off.to_vec(),
-        providers,
+        provider_faults(layout),
         pppoe_session_faults(layout),
         servers,
     ];
     groups.retain(|it| !it.is_empty());
     groups
+}
+
+fn provider_faults(layout: SiteLayout) -> Vec<Fault> {
+    let mut providers = Vec::new();
+    for uplink in layout.uplinks() {
+        let fault = |it| Fault::Provider(uplink.device, it);
+        providers.push(fault(ProviderFault::Unreachable));
+        providers.extend(uplink.uses_dhcp.then_some(fault(ProviderFault::DhcpDown)));
+        // Only probes can judge an uplink that no session uses.
+        let is_judged = uplink.device == WAN_DEVICE || layout.probes_hosts_beyond_gateways();
+        providers.extend(is_judged.then_some(fault(ProviderFault::NoTransit)));
+    }
+    providers
 }
 
 fn pppoe_session_faults(layout: SiteLayout) -> Vec<Fault> {
