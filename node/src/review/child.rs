@@ -127,6 +127,8 @@ fn answer() -> Result<(), ReviewError> {
     if let Ok(new) = config::check(request.new) {
         let old = request.old.and_then(|it| config::check(it).ok());
         review = review_config(old.as_ref(), &new, Some(request.router));
+        // The process exits next, which is quicker than freeing large configurations.
+        let _unfreed = std::mem::ManuallyDrop::new((old, new));
     }
     let problems: Vec<_> = review
         .problems

@@ -206,6 +206,9 @@ impl Block {
 /// Whether `leaf` has the same configured or default value in both blocks, ignoring notation. An invalid or missing
 /// required value counts as equal, because it is reported elsewhere.
 pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool {
+    if a.value_texts(leaf).eq(b.value_texts(leaf)) {
+        return true;
+    }
     match (canonical_values(a, leaf), canonical_values(b, leaf)) {
         (Some(a), Some(b)) => a == b,
         (None, _) | (_, None) => true,

@@ -80,16 +80,18 @@ impl FromStr for MacAddr {
         let invalid = || InvalidMac(text.to_owned());
         // The separator and the digits per group, as Linux, Windows, Cisco, Huawei and HP print them.
         let notations = [(':', 2), ('-', 2), ('.', 4), ('-', 4), ('-', 6)];
-        let is_used = |(separator, width): (char, usize)| {
-            let is_group =
-                |it: &str| it.len() == width && it.bytes().all(|it| it.is_ascii_hexdigit());
-            text.split(separator).all(is_group)
+        let read = |(separator, width): (char, usize)| {
+            if text.len() != 12 + 12 / width - 1 {
+                return None;
+            }
+            text.char_indices().try_fold(0_u64, |number, (index, it)| {
+                if index % (width + 1) == width {
+                    return (it == separator).then_some(number);
+                }
+                Some(number << 4 | u64::from(it.to_digit(16)?))
+            })
         };
-        let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
-        if digits.len() != 12 || !notations.into_iter().any(is_used) {
-            return Err(invalid());
-        }
-        let number = u64::from_str_radix(&digits, 16).map_err(|_| invalid())?;
+        let number = notations.into_iter().find_map(read).ok_or_else(invalid)?;
         let [_, _, bytes @ ..] = number.to_be_bytes();
         Ok(Self(bytes))
     }
