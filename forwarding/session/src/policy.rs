@@ -471,11 +471,14 @@ impl Policy {
         self.services.covering(destination)
     }
 
-    /// The destination prefixes of all services, including the disabled ones.
-    pub fn service_prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.services
-            .prefixes()
-            .chain(self.denying_services.prefixes())
+    /// The destination prefixes of the enabled services, in groups that have the same length and the same services.
+    pub fn service_prefix_groups(&self) -> impl Iterator<Item = Vec<IpNet>> {
+        self.services.prefix_groups()
+    }
+
+    /// The destination prefixes at whose bounds the denials change.
+    pub fn denial_prefixes(&self) -> impl Iterator<Item = IpNet> {
+        self.denying_services.prefixes()
     }
 
     /// The source prefixes that assign tenants.

@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
     Classification, Egress, IPV4_MAPPED_ADDRESS_RANGE, RangeSet, Service, ServiceMatch,
-    ServiceRoute, address_from_key, address_key, match_values_of_protocol, transport_key,
+    ServiceRoute, Transport, address_from_key, address_key, match_values_of_protocol,
+    transport_key,
 };
 use session::{PolicyIngress, ServiceRouting};
 use types::{Endpoint, FlowKey, Giid, Hop, Protocol};
@@ -21,7 +22,7 @@ pub(super) struct EquivalentDestinations<'a> {
     pub(super) sample_address: IpAddr,
     /// The number of services that cover these addresses.
     pub(super) service_count: usize,
-    /// The number of port ranges and denying services, through which the pipeline searches one by one.
+    /// The number of port ranges of services and denials, through which the pipeline searches one by one.
     pub(super) unindexed_count: usize,
     /// The protocols and ports, as sets of transport keys, each with the service that it selects, if any.
     pub(super) services_by_transport_range: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
@@ -168,26 +169,30 @@ impl AnalysisInput {
             .filter_map(|it| nat.interface(it.plan.giid))
             .flat_map(|it| &it.proxy_arp_and_ndp_prefixes);
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
-        prefixes.extend(policy.service_prefixes());
+        prefixes.extend(policy.denial_prefixes());
         let peer_routes = policy.services().filter_map(|it| it.peer_routes.as_ref());
         prefixes.extend(peer_routes.flat_map(|it| it.prefixes().chain(it.shared_networks.clone())));
         prefixes.extend(self.prefixes_of_egress_rule());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.
-        let mut public = Vec::new();
+        let groups: Vec<_> = policy.service_prefix_groups().collect();
+        let (mut all, mut public) = (prefixes.clone(), Vec::new());
+        all.extend(groups.iter().flatten());
         for mapping in nat.static_mappings() {
             let [local, remote] =
                 [mapping.inside_prefix, mapping.public_prefix].map(|it| address_key(it.network()));
             public.push(mapping.public_prefix);
             let last = IpNet::from(mapping.inside_prefix.broadcast());
-            let inside = prefixes.range(mapping.inside_prefix.trunc()..=last);
+            let inside = all.range(mapping.inside_prefix.trunc()..=last);
             public.extend(inside.filter_map(|it| {
                 let network = address_from_key(address_key(it.network()) - local + remote);
                 IpNet::new(network, it.prefix_len()).ok()
             }));
         }
-        let prefixes = prefixes.into_iter().chain(public);
-        let classes = partition_by_prefix(prefixes, &self.unanalyzed_destinations()).into_iter();
+        let distinct = prefixes.into_iter().chain(public).map(|it| it.trunc());
+        let excluded = self.unanalyzed_destinations();
+        let classes = partition_by_groups(groups.into_iter(), &distinct.collect(), &excluded);
+        let classes = classes.into_iter();
         classes.filter_map(|it| lowest_value(&it).map(|first| (it, address_from_key(first))))
     }
 
@@ -207,9 +212,12 @@ impl AnalysisInput {
         let mut starts =
             protocol_and_port_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
         let denied = policy.denied_transports(inside_address);
-        for keys in denied.iter().map(|it| it.to_range_set()) {
-            starts.extend(keys.ranges().iter().flat_map(|it| [it.0, it.1 + 1]));
+        let mut denied_keys = Vec::new();
+        for transport in &denied {
+            denied_keys.extend_from_slice(transport.to_range_set().ranges());
         }
+        starts.extend(denied_keys.iter().flat_map(|it| [it.0, it.1 + 1]));
+        let denied_keys = RangeSet::from_iter(denied_keys);
         let anywhere = PolicyIngress {
             interface: Giid(0),
             tenant: None,
@@ -222,7 +230,7 @@ impl AnalysisInput {
             // A forward may translate each port differently, and peers carry no portless protocol.
             let part = match service.map(|it| it.service) {
                 Some(it) if it.is_port_forward() => first,
-                _ if unmapped.is_some() || !denied.is_empty() => first,
+                _ if unmapped.is_some() || denied_keys.contains(first) => first,
                 Some(it) if it.has_peers() => key.protocol.is_portless().into(),
                 Some(_) | None => 0,
             };
@@ -233,12 +241,14 @@ impl AnalysisInput {
         let groups = groups
             .into_values()
             .map(|(keys, service)| (RangeSet::from_iter(keys), service));
-        let has_range = |it: &&ServiceMatch<'_>| it.transport.is_none_or(|it| it.ports.len() > 1);
+        let transports = services.iter().map(|it| it.transport);
+        let transports = transports.chain(denied.into_iter().map(Some));
+        let unindexed = transports.filter(|it| it.and_then(Transport::single_port).is_none());
         EquivalentDestinations {
             addresses,
             sample_address,
             service_count: services.len(),
-            unindexed_count: denied.len() + services.iter().filter(has_range).count(),
+            unindexed_count: unindexed.count(),
             services_by_transport_range: groups.collect(),
         }
     }
@@ -280,26 +290,44 @@ pub(super) fn partition_by_prefix(
     prefixes: impl Iterator<Item = IpNet>,
     excluded: &RangeSet,
 ) -> Vec<RangeSet> {
+    let distinct = prefixes.map(|it| it.trunc()).collect();
+    partition_by_groups(std::iter::empty(), &distinct, excluded)
+}
+
+/// Like [`partition_by_prefix`], for the prefixes of `groups` and `distinct`. Prefixes of one group that lie directly in the
+/// same prefix share a class, unless they are also in `distinct`.
+pub(super) fn partition_by_groups(
+    groups: impl Iterator<Item = Vec<IpNet>>,
+    distinct: &BTreeSet<IpNet>,
+    excluded: &RangeSet,
+) -> Vec<RangeSet> {
     let defaults = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
-    let prefixes = prefixes
-        .chain(defaults)
-        .map(|it| (it.network(), it.prefix_len(), it.trunc()));
-    let sorted: BTreeSet<_> = prefixes.collect();
+    let mut sorted = BTreeMap::new();
+    for (group, prefixes) in groups.enumerate() {
+        sorted.extend(prefixes.into_iter().map(|it| (it, Some(group))));
+    }
+    sorted.extend(distinct.iter().chain(&defaults).map(|it| (*it, None)));
     // In this order, each prefix follows the prefixes that contain it.
-    let (mut open, mut closed) = (Vec::<(IpNet, Vec<IpNet>)>::new(), Vec::new());
-    for (.., prefix) in sorted {
-        while let Some(parent) = open.pop_if(|(parent, _)| !parent.contains(&prefix)) {
+    let (mut open, mut closed) = (Vec::<(IpNet, Vec<IpNet>, _)>::new(), Vec::new());
+    for (prefix, group) in sorted {
+        while let Some(parent) = open.pop_if(|(parent, ..)| !parent.contains(&prefix)) {
             closed.push(parent);
         }
-        if let Some((_, children)) = open.last_mut() {
+        let parent = open.last_mut().map(|(parent, children, _)| {
             children.push(prefix);
-        }
-        open.push((prefix, Vec::new()));
+            *parent
+        });
+        open.push((prefix, Vec::new(), group.zip(parent)));
     }
-    closed.append(&mut open);
-    let class = |(prefix, children)| {
+    let (mut classes, mut shared) = (Vec::new(), BTreeMap::<_, Vec<(u128, u128)>>::new());
+    for (prefix, children, group) in closed.into_iter().chain(open) {
         let own = RangeSet::of_prefixes([prefix]).difference(&RangeSet::of_prefixes(children));
-        own.difference(excluded)
-    };
-    closed.into_iter().map(class).collect()
+        let own = own.difference(excluded);
+        match group {
+            Some(group) => shared.entry(group).or_default().extend(own.ranges()),
+            None => classes.push(own),
+        }
+    }
+    classes.extend(shared.into_values().map(RangeSet::from_iter));
+    classes
 }

@@ -1,11 +1,13 @@
 //! The flows that are refused because they or their replies would leave by an uplink, and are private.
 
+use std::collections::BTreeSet;
+
 use ipnet::IpNet;
 use session::policy::{RangeSet, ServiceMatch, address_from_key, match_values_of_protocol};
 use types::{FlowKey, Protocol};
 
 use super::AnalysisInput;
-use super::classes::partition_by_prefix;
+use super::classes::partition_by_groups;
 use super::describe::subnets_in_range;
 use super::diagram::{DecisionDiagrams, Node};
 use super::fields::{Field, lowest_value};
@@ -30,7 +32,8 @@ impl AnalysisInput {
             return Node::NO_FLOWS;
         }
         let policy = decider.policy();
-        let classes = partition_by_prefix(policy.service_prefixes(), &RangeSet::default());
+        let groups = policy.service_prefix_groups();
+        let classes = partition_by_groups(groups, &BTreeSet::new(), &RangeSet::default());
         let sampled = classes
             .iter()
             .filter_map(|it| Some((address_from_key(lowest_value(it)?), it)));

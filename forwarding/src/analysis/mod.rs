@@ -140,6 +140,7 @@ impl PolicyAnalyzer {
                     .map(|it| &it.conditions),
             );
             others.extend([input.non_host_addresses(), input.internal_addresses()]);
+            others.extend(policy.service_prefix_groups().map(RangeSet::of_prefixes));
         }
         let fields = conditions
             .iter()

@@ -13,7 +13,7 @@ use session::policy::{RangeSet, address_from_key};
 use types::{Giid, Hop, Name};
 
 use super::AnalysisInput;
-use super::classes::{flow_key, partition_by_prefix, service_routes};
+use super::classes::{flow_key, partition_by_groups, service_routes};
 use super::conditions::InterfaceKeys;
 use super::diagram::{DecisionDiagrams, Node};
 use super::fields::{Field, SampleFlow, lowest_value};
@@ -244,13 +244,25 @@ impl AnalysisInput {
         let gateways = routes
             .flat_map(|it| it.path.target().hops())
             .filter_map(|it| it.gateway);
-        let prefixes = self
-            .routed_prefixes()
-            .chain(policy.tenant_member_prefixes());
-        let prefixes = prefixes
-            .chain(mapped.iter().flatten().copied())
-            .chain(gateways.map(IpNet::from));
-        let classes = partition_by_prefix(prefixes, &self.non_host_addresses());
+        let other_routes = [&self.routing.fib, &self.routing.next_hops.live_routes];
+        let other_routes = other_routes.into_iter().flat_map(fib::Fib::iter);
+        let mut distinct: BTreeSet<_> = other_routes.map(|it| it.prefix).collect();
+        distinct.extend(policy.tenant_member_prefixes().map(|it| it.trunc()));
+        distinct.extend(mapped.iter().flatten().map(IpNet::trunc));
+        distinct.extend(gateways.map(IpNet::from));
+        // Routes with the same path are alike, except in the networks of tunnels, where the prefix itself counts.
+        let tunnel_routes = &self.decider().site_networks().tunnel_routes;
+        let mut by_path = BTreeMap::<_, Vec<_>>::new();
+        for route in self.topology.plan.fib.iter() {
+            by_path.entry(route.path).or_default().push(route.prefix);
+            distinct.extend(
+                tunnel_routes
+                    .lookup(route.prefix.network())
+                    .map(|_| route.prefix),
+            );
+        }
+        let excluded = self.non_host_addresses();
+        let classes = partition_by_groups(by_path.into_values(), &distinct, &excluded);
         let sampled = classes.into_iter().filter_map(|it| {
             let sample = address_from_key(lowest_value(&it)?);
             Some((sample, mapping_of(sample), it))

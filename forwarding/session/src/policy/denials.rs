@@ -1,10 +1,11 @@
 //! The denials that hold for a flow whichever service routes it, and the firewall rules that may pass them.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use prefix_trie::joint::map::JointPrefixMap;
-use types::{FlowKey, Name};
+use types::{FlowKey, Name, Protocol};
 
 use super::firewall::FirewallRule;
 use super::flow_match::FieldCondition;
@@ -20,10 +21,13 @@ use super::tenants::is_self_or_ancestor;
 #[derive(Clone, Debug, Default)]
 pub(super) struct DenyingServices {
     services: Vec<DenyingService>,
-    by_prefix: JointPrefixMap<IpNet, Vec<(usize, Option<Transport>)>>,
+    by_prefix: JointPrefixMap<IpNet, BySinglePort>,
     /// The prefixes at whose bounds the denials change.
     boundaries: Vec<IpNet>,
 }
+
+/// The services of one prefix, each with a transport. All but those for a single port have the key `None`.
+type BySinglePort = BTreeMap<Option<(Protocol, u16)>, Vec<(usize, Option<Transport>)>>;
 
 #[derive(Clone, Debug)]
 struct DenyingService {
@@ -67,9 +71,12 @@ impl DenyingServices {
             }
             let index = self.services.len();
             for prefix in &input.prefixes {
-                let list = self.by_prefix.entry(prefix.trunc()).or_default();
-                list.extend(input.transports.is_empty().then_some((index, None)));
-                list.extend(input.transports.iter().map(|it| (index, Some(it.clone()))));
+                let lists = self.by_prefix.entry(prefix.trunc()).or_default();
+                let transports = input.transports.iter().map(Some);
+                for transport in transports.chain(input.transports.is_empty().then_some(None)) {
+                    let list = lists.entry(transport.and_then(Transport::single_port));
+                    list.or_default().push((index, transport.cloned()));
+                }
             }
             self.services.push(DenyingService {
                 service,
@@ -89,9 +96,28 @@ impl DenyingServices {
 
     pub(super) fn transports(&self, destination: IpAddr) -> Vec<&Transport> {
         let destination = IpNet::from(destination);
-        let all = self.by_prefix.cover(&destination).flat_map(|(_, it)| it);
-        all.filter_map(|(_, transport)| transport.as_ref())
+        let all = self.by_prefix.cover(&destination);
+        all.flat_map(|(_, it)| it.values().flatten())
+            .filter_map(|(_, transport)| transport.as_ref())
             .collect()
+    }
+
+    /// The services that cover a flow to `destination` and `port`, each with the prefix and transport by which it does.
+    fn covering<'a>(
+        &'a self,
+        destination: &IpNet,
+        (protocol, port): (Protocol, u16),
+    ) -> impl Iterator<Item = (&'a DenyingService, IpNet, Option<&'a Transport>)> {
+        let of_prefix = move |(prefix, lists): (IpNet, &'a BySinglePort)| {
+            let lists = [Some((protocol, port)), None].map(|it| lists.get(&it));
+            let entries = lists.into_iter().flatten().flatten();
+            entries
+                .filter(move |(_, it)| it.as_ref().is_none_or(|it| it.covers(protocol, port)))
+                .filter_map(move |(index, it)| {
+                    Some((self.services.get(*index)?, prefix, it.as_ref()))
+                })
+        };
+        self.by_prefix.cover(destination).flat_map(of_prefix)
     }
 
     /// Whether a disabled service for which `is_wanted` holds would route the flow `key` in place of `selected`.
@@ -102,13 +128,11 @@ impl DenyingServices {
         is_wanted: impl Fn(&Name) -> bool,
     ) -> bool {
         let destination = IpNet::from(key.dst.ip);
-        self.by_prefix.cover(&destination).any(|(prefix, list)| {
-            list.iter().any(|(index, transport)| {
-                let (service, transport) = (self.services.get(*index), transport.as_ref());
-                service.is_some_and(|it| !it.is_enabled && is_wanted(&it.service.name))
-                    && transport.is_none_or(|it| it.covers(key.protocol, key.dst.port))
-                    && selected.is_none_or(|it| it.is_outranked_by(prefix.prefix_len(), transport))
-            })
+        let mut covering = self.covering(&destination, (key.protocol, key.dst.port));
+        covering.any(|(denying, prefix, transport)| {
+            !denying.is_enabled
+                && is_wanted(&denying.service.name)
+                && selected.is_none_or(|it| it.is_outranked_by(prefix.prefix_len(), transport))
         })
     }
 
@@ -121,29 +145,23 @@ impl DenyingServices {
         mut visit: impl FnMut(Denial<'a>) -> Option<T>,
     ) -> Option<T> {
         let destination = IpNet::from(key.dst.ip);
-        for (prefix, list) in self.by_prefix.cover(&destination) {
-            for (index, transport) in list {
-                let transport = transport.as_ref();
-                if transport.is_some_and(|it| !it.covers(key.protocol, key.dst.port)) {
-                    continue;
-                }
-                let denying = self.services.get(*index)?;
-                let service = &denying.service;
-                let is_forward = prefix.prefix_len() > 0 && service.is_port_forward();
-                // The default of a disabled service holds only where that service would be selected.
-                let keeps_default = !denying.is_enabled
-                    && selected
-                        .is_some_and(|it| it.is_outranked_by(prefix.prefix_len(), transport));
-                let denials = denying.positions.iter().map(|&position| Denial {
-                    service,
-                    position,
-                    transport,
-                    prefix: (!is_forward || !denying.is_enabled).then_some(prefix),
-                });
-                let mut denials = denials.filter(|it| keeps_default || it.entry().is_some());
-                if let Some(found) = denials.find_map(&mut visit) {
-                    return Some(found);
-                }
+        for (denying, prefix, transport) in
+            self.covering(&destination, (key.protocol, key.dst.port))
+        {
+            let service = &denying.service;
+            let is_forward = prefix.prefix_len() > 0 && service.is_port_forward();
+            // The default of a disabled service holds only where that service would be selected.
+            let keeps_default = !denying.is_enabled
+                && selected.is_some_and(|it| it.is_outranked_by(prefix.prefix_len(), transport));
+            let denials = denying.positions.iter().map(|&position| Denial {
+                service,
+                position,
+                transport,
+                prefix: (!is_forward || !denying.is_enabled).then_some(prefix),
+            });
+            let mut denials = denials.filter(|it| keeps_default || it.entry().is_some());
+            if let Some(found) = denials.find_map(&mut visit) {
+                return Some(found);
             }
         }
         let forward =

@@ -71,6 +71,12 @@ impl Transport {
         }
     }
 
+    /// The protocol and the port, if the transport covers only one.
+    pub fn single_port(&self) -> Option<(Protocol, u16)> {
+        let is_single = self.port_range_width() == 0 && !self.protocol.is_icmp();
+        is_single.then_some((self.protocol, *self.ports.start()))
+    }
+
     /// Whether this transport matches `protocol` and the destination `port`.
     pub fn covers(&self, protocol: Protocol, port: u16) -> bool {
         match protocol {

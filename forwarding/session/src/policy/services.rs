@@ -68,12 +68,12 @@ impl FromIterator<ServiceCandidate> for ServicesForPrefix {
     fn from_iter<I: IntoIterator<Item = ServiceCandidate>>(ordered: I) -> Self {
         let mut all = Self::default();
         for (position, candidate) in ordered.into_iter().enumerate() {
-            match &candidate.transport {
-                Some(it) if it.port_range_width() == 0 && !it.protocol.is_icmp() => {
-                    let entry = all.single_ports.entry((it.protocol, *it.ports.start()));
-                    entry.or_insert((position, candidate));
-                }
-                Some(_) | None => all.port_ranges.push((position, candidate)),
+            let transport = candidate.transport.as_ref();
+            if let Some(port) = transport.and_then(Transport::single_port) {
+                let entry = all.single_ports.entry(port);
+                entry.or_insert((position, candidate));
+            } else {
+                all.port_ranges.push((position, candidate));
             }
         }
         all
@@ -166,8 +166,15 @@ impl Services {
         self.to_service_match(self.most_specific_match(destination, protocol, port)?)
     }
 
-    pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.prefixes.iter().map(|(prefix, _)| prefix)
+    /// All prefixes, in groups that have the same length and the same services.
+    pub(crate) fn prefix_groups(&self) -> impl Iterator<Item = Vec<IpNet>> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (prefix, list) in self.prefixes.iter() {
+            let services: Vec<_> = list.iter().map(|(_, it)| it.service_index).collect();
+            let group = groups.entry((prefix.addr().is_ipv4(), prefix.prefix_len(), services));
+            group.or_default().push(prefix);
+        }
+        groups.into_values()
     }
 
     /// The services that cover `destination`, in order of precedence.
@@ -176,7 +183,7 @@ impl Services {
         let mut all: Vec<_> = self
             .prefixes
             .cover(&destination)
-            .flat_map(|(_, it)| it.port_ranges.iter().chain(it.single_ports.values()))
+            .flat_map(|(_, it)| it.iter())
             .collect();
         all.sort_unstable_by_key(|(position, it)| (Reverse(it.prefix_len), *position));
         let matches = all.iter().filter_map(|(_, it)| self.to_service_match(it));
@@ -245,6 +252,10 @@ impl Services {
 }
 
 impl ServicesForPrefix {
+    fn iter(&self) -> impl Iterator<Item = &(usize, ServiceCandidate)> {
+        self.port_ranges.iter().chain(self.single_ports.values())
+    }
+
     fn first_match(&self, protocol: Protocol, port: u16) -> Option<&ServiceCandidate> {
         let other = self.port_ranges.iter().find(|(_, candidate)| {
             let transport = candidate.transport.as_ref();

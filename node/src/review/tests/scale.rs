@@ -75,6 +75,18 @@ fn many_vlans_and_forwards_are_reviewed_completely() {
 }
 
 #[test]
+fn many_vlans_and_routes_are_reviewed_completely() {
+    let routes = repeated(10_000, |it| {
+        let network = address([198, 19, 0, 0], 2 * it);
+        format!(
+            "router pair routing default-instance static-route {network}/32 1 next-hop 192.0.2.9"
+        )
+    });
+    let review = review_config(None, &site_with(&(vlans(1_000) + &routes)), None);
+    assert_eq!(review.problems, []);
+}
+
+#[test]
 fn large_set_in_many_rules_and_sets_is_reviewed_completely() {
     let members = repeated(20_000, |it| {
         format!(
@@ -119,6 +131,30 @@ fn assertion_and_change_are_checked_in_a_policy_that_is_too_large_as_a_whole() {
     let problems: Vec<_> = review.problems.iter().map(ToString::to_string).collect();
     assert!(
         matches!(&problems[..], [broken, large] if broken.contains("tenant t7") && large.contains("too large")),
+        "{problems:#?}"
+    );
+}
+
+#[test]
+fn many_denied_ports_and_a_service_with_many_addresses_are_reviewed_completely() {
+    let denials = repeated(2_000, |it| {
+        let port = 1_000 + 2 * it;
+        format!(
+            "service w{it} address 0.0.0.0/0\nservice w{it} access-policy lan permission deny
+             service w{it} transport udp port-range {port} end-port {port}"
+        )
+    });
+    let addresses = repeated(5_000, |it| {
+        let address = address([198, 19, 0, 0], 2 * it);
+        format!("service listed address {address}/32")
+    });
+    let assertion = "firewall assertion no-ssh\ntenant lan\ndestination 198.19.0.76/31\ndestination-port 22\nreaches never\nexit";
+    let site = site_with(&(denials + &addresses + assertion));
+    let problems = review_config(None, &site, None).problems;
+    let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();
+    assert!(
+        problems.iter().any(|it| it.contains("198.19.0.77"))
+            && !problems.iter().any(|it| it.contains("too large")),
         "{problems:#?}"
     );
 }
