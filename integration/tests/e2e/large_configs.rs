@@ -37,7 +37,7 @@ fn extremes() -> Vec<(&'static str, &'static str)> {
 }
 
 fn fill_placeholders(lines: &str, index: u32, number: u32) -> String {
-    let key = [number.to_be_bytes(); 8].concat();
+    let key = [number.to_le_bytes(); 8].concat();
     let [.., high, low] = index.to_be_bytes();
     let values = [
         ("{i}", index.to_string()),
@@ -62,6 +62,7 @@ fn fill_placeholders(lines: &str, index: u32, number: u32) -> String {
             Ipv4Addr::from_bits(0xc612_0401 + 8 * index).to_string(),
         ),
         ("{user}", format!("{}.{low}", 64 + u16::from(high))),
+        ("{lease}", format!("198.18.{}.{low}", 193 + u16::from(high))),
         ("{mac}", format!("02:01:00:00:{high:02x}:{low:02x}")),
         ("{key}", data_encoding::BASE64.encode(&key)),
     ];
