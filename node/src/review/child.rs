@@ -33,8 +33,8 @@ pub(crate) enum ReviewError {
     #[error("cannot exchange the review with its process: {0}")]
     Encoding(#[from] postcard::Error),
     #[error(
-        "the configuration needs more than {MAX_MEMORY_MIB} MiB of memory, or more than is free: use fewer addresses \
-         and ports in services, or fewer sets within sets"
+        "the configuration needs more than {MAX_MEMORY_MIB} MiB of memory, or more than is free: use fewer rules \
+         and services"
     )]
     OutOfMemory,
     #[error("the review failed ({0}): {1}")]

@@ -39,6 +39,7 @@ mod service_path;
 mod service_route;
 mod session_records;
 mod shaping;
+mod size;
 mod snmp;
 mod static_route;
 mod subnet_reference;
@@ -120,7 +121,10 @@ impl Candidate {
             return (None, findings.finish());
         };
         let routers = view::router_views(authority);
-        check_cross_field_constraints(authority, &routers, &mut findings);
+        // The other checks build these tables. A committed configuration has no errors, and gets them all.
+        if size::check_table_size(authority, &routers, &mut findings) || !findings.has_error() {
+            check_cross_field_constraints(authority, &routers, &mut findings);
+        }
         let refused = findings.has_error();
         let problems = findings.finish();
         if refused {

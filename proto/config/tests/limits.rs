@@ -45,6 +45,49 @@ fn validating_long_address_lists_does_not_take_quadratic_time() {
     assert_eq!(problems.error_count(), 3, "{problems:?}");
 }
 
+/// A router with `count` interfaces in the neighborhood `site`, whose interface `v1` has `count` addresses.
+fn site_with_many_addresses(count: usize) -> String {
+    let port = "config authority router r node a device-interface lan";
+    let mut text = format!("config authority name many\n{port} interface-name lan0\n");
+    for index in 1..=count {
+        let (high, low) = (index / 256, index % 256);
+        let interface = format!("{port} network-interface v{index}");
+        writeln!(
+            text,
+            "{interface} vlan {index}\n{interface} neighborhood site description all
+             {port} network-interface v1 address 10.{high}.{low}.1 prefix-length 24"
+        )
+        .unwrap();
+    }
+    text
+}
+
+#[test]
+fn products_of_two_long_lists_are_refused_before_they_are_built() {
+    let ports = "service s transport tcp port-range NUMBER";
+    for (first, repeated) in [
+        ("", "service s address 2001:db8::NUMBER/128\nPORTS"),
+        ("service s address subnet:v1", "PORTS"),
+        ("service s interface-address v1", "PORTS"),
+        ("", "tenant t member site address 2001:db8::NUMBER/128"),
+    ] {
+        let mut text = site_with_many_addresses(1_001) + "config authority\n" + first + "\n";
+        for number in 1..=1_001 {
+            let lines = repeated.replace("PORTS", ports);
+            writeln!(text, "{}", lines.replace("NUMBER", &number.to_string())).unwrap();
+        }
+        text += "exit\n";
+        let problems = check(&text).unwrap_err();
+        assert!(
+            matches!(&problems[..], [only] if only.reason.contains("1002001 of them here")),
+            "{repeated}: {problems:?}"
+        );
+        if repeated.starts_with("tenant") {
+            config::load_committed(&text).unwrap();
+        }
+    }
+}
+
 #[test]
 fn first_thousand_problems_are_listed_and_all_are_counted() {
     let text = "banana\n".repeat(5_000);
