@@ -103,12 +103,15 @@ fn decide_alike(diagrams: &mut DecisionDiagrams, old: &RuleFlows<'_>, new: &Rule
         let sets = [&it.conditions.transport.include, &it.named.ports.exclude];
         sets.map(|it| diagrams.flows_with_any(Field::Transport, it))
     });
+    let order = &mut diagrams.addresses;
+    let [old_own, new_own] =
+        [before, after].map(|it| order.positions_of_any(&it.named.router_addresses));
     old.matching == new.matching
         && before.action == after.action
         && before.is_rate_limit() == after.is_rate_limit()
         && before.public_views() == after.public_views()
         && before.named.has_ports() == after.named.has_ports()
-        && before.named.router_addresses == after.named.router_addresses
+        && old_own == new_own
         && was.tenants == is.tenants
         && old_ports == new_ports
         && has_same_addresses

@@ -4,9 +4,7 @@ use std::net::IpAddr;
 
 use ahash::HashMap;
 use ipnet::IpNet;
-use session::policy::{
-    Action, Denial, FirewallRule, Service, ServiceAccessList, Transport, address_key,
-};
+use session::policy::{Action, Denial, FirewallRule, Service, ServiceAccessList, Transport};
 use types::{FlowKey, Name, Protocol};
 
 use super::diagram::{DecisionDiagrams, Node, STEPS_PER_LOOKUP};
@@ -94,7 +92,7 @@ impl<'a> DeniedFlows<'a> {
                 Origin::HostService {
                     address,
                     is_default,
-                } => is_default && rule.named.router_addresses.contains(address_key(address)),
+                } => is_default && rule.named.has_router_address(address),
             }
     }
 }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use fib::{Origin, Target};
 use session::policy::{
     Classification, Egress, Flow, MatchedRules, NatPool, Policy, PortMode, Refusal,
-    SourceNatAddress, address_key,
+    SourceNatAddress,
 };
 use session::table::{Hops, relay_hop};
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
@@ -231,8 +231,7 @@ impl<'a> ForwardingDecider<'a> {
         let rules = self.policy().firewall().evaluate(&flow, key.dst);
         Refusal::check(rules.deciding)?;
         let is_opened = rules.deciding.is_some_and(|it| {
-            default != Err(DropReason::HostServiceDenied)
-                || it.named.router_addresses.contains(address_key(key.dst.ip))
+            default != Err(DropReason::HostServiceDenied) || it.named.has_router_address(key.dst.ip)
         });
         if !is_opened {
             default?;

@@ -356,7 +356,7 @@ fn wan_host_cannot_reach_the_routers_lan_addresses_unless_a_rule_allows_it() {
 fn firewall_rules_filter_requests_to_local_services_but_not_replies_to_the_router() {
     let denied = Err(DropReason::HostServiceDenied);
     let mut to_router = destination_rule("192.0.2.1/32", Action::Allow);
-    to_router.named.router_addresses = to_router.conditions.destination.to_set();
+    to_router.named.router_addresses = vec![to_router.conditions.destination.to_set().into()];
     for (verdict, rules, expected) in [
         (
             PuntVerdict::Accept,

@@ -153,7 +153,7 @@ impl RandomGenerator {
         }
         rule.named.has_public_address = !rule.conditions.destination.include.is_empty();
         if self.one_in(2) {
-            rule.named.router_addresses = RangeSet::all();
+            rule.named.router_addresses = vec![RangeSet::all().into()];
         }
         if action == Action::Allow && self.one_in(6) {
             let limit = session::policy::RateLimit::for_all_sources(1_000_000);

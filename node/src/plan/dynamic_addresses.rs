@@ -1,5 +1,6 @@
 //! Compiles the hosts and the missing lists that a rule names, directly or through address-sets.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use session::policy::{
     DynamicAddresses, FieldCondition, FlowMatch, HostMacs, RangeSet, WhileListIsMissing,
 };
 use types::{MacAddr, Name};
+
+use super::firewall::{MAX_SHARED_MEMBERS, MIN_SHARED_RANGES};
 
 type Terms = [Negatable<AddressMatch>];
 
@@ -23,6 +26,15 @@ struct DynamicMembers {
 fn merged(lists: &[Arc<[MacAddr]>]) -> Vec<Arc<[MacAddr]>> {
     let all: BTreeSet<_> = lists.iter().flat_map(|it| it.iter().copied()).collect();
     Vec::from_iter((!all.is_empty()).then(|| all.into_iter().collect()))
+}
+
+/// Keeps the longest of `lists`, and merges the others into one.
+fn share_long_lists(mut lists: Vec<Arc<[MacAddr]>>) -> Vec<Arc<[MacAddr]>> {
+    lists.sort_unstable_by_key(|it| (Reverse(it.len()), it.as_ptr()));
+    lists.dedup_by_key(|it| it.as_ptr());
+    let long = lists.partition_point(|it| it.len() >= MIN_SHARED_RANGES);
+    let short = lists.split_off(long.min(MAX_SHARED_MEMBERS));
+    [lists, merged(&short)].concat()
 }
 
 /// The hosts and missing lists behind each name that has any.
@@ -56,10 +68,7 @@ impl<'a> DynamicSets<'a> {
         for set in (0..rounds).flat_map(|_| &firewall.address_sets) {
             let inner = sets.members_of(set.addresses.iter());
             let own = sets.by_name.entry(&set.name).or_default();
-            own.macs = match inner.macs[..] {
-                [] | [_] => inner.macs,
-                _ => merged(&inner.macs),
-            };
+            own.macs = share_long_lists(inner.macs);
             own.has_missing_list |= inner.has_missing_list;
         }
         sets

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::schema::firewall::MAX_SET_NESTING_DEPTH;
 use config::valid::{
     AddressMatch, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Negatable, Node,
-    PortMatch, RateLimitScope, Router, RuleAction,
+    PortMatch, RateLimitScope, Router, RuleAction, SubnetReference,
 };
 use session::policy::{
     self as to, FieldCondition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
@@ -27,9 +27,9 @@ pub(crate) type FetchedAddresses = BTreeMap<Name, Arc<RangeSet>>;
 const ECHO_REQUEST_TYPES: (u8, u8) = (8, 128);
 
 /// The number of ranges from which a set is shared by the sets and rules that name it. A smaller one is copied.
-const MIN_SHARED_RANGES: usize = 64;
+pub(super) const MIN_SHARED_RANGES: usize = 64;
 /// The most member sets that one set shares. A match searches each of them.
-const MAX_SHARED_MEMBERS: usize = 8;
+pub(super) const MAX_SHARED_MEMBERS: usize = 8;
 
 /// The union of these range sets.
 type Parts = Vec<Arc<RangeSet>>;
@@ -44,6 +44,8 @@ pub(crate) struct FirewallCompiler<'a> {
     port_sets: BTreeMap<&'a Name, Parts>,
     /// The transport keys of each large set of ports, by its address and by the protocols that it is limited to.
     transports_of_ports: RefCell<BTreeMap<(*const RangeSet, RangeSet), Arc<RangeSet>>>,
+    /// The addresses of each `subnet:` value that has been resolved.
+    subnets: RefCell<BTreeMap<SubnetReference, Arc<RangeSet>>>,
     /// The match keys of the interfaces, by name.
     interfaces: BTreeMap<&'a Name, Vec<Range>>,
     families: SetFamilies<'a>,
@@ -70,6 +72,7 @@ impl<'a> FirewallCompiler<'a> {
             address_sets: BTreeMap::new(),
             port_sets: BTreeMap::new(),
             transports_of_ports: RefCell::default(),
+            subnets: RefCell::default(),
             interfaces: BTreeMap::new(),
         };
         for interface in router.all_interfaces() {
@@ -177,17 +180,17 @@ impl<'a> FirewallCompiler<'a> {
     fn named_destinations(&self, from: &FlowConditions) -> to::NamedDestinations {
         let ports = compile_condition(&from.destination_ports, |it| self.resolve_ports(it));
         let listed = from.destinations.iter().filter(|it| !it.is_negated);
-        let (mut router_addresses, mut has_public_address) = (RangeSet::default(), false);
+        let (mut router_addresses, mut has_public_address) = (Parts::new(), false);
         for value in listed.map(|it| &it.value) {
             // `router` without a port means the router's own services.
             has_public_address |= *value != AddressMatch::Router || !ports.include.is_empty();
             let sets = self.resolve_addresses(value);
-            let is_own = |&(first, last): &Range| {
-                let mut own = self.router_addresses.ranges().iter();
-                own.any(|it| it.0 <= first && last <= it.1)
+            let is_own = |set: &Arc<RangeSet>| {
+                let own = &self.router_addresses;
+                Arc::ptr_eq(set, own) || set.ranges().iter().all(|it| own.contains_range(*it))
             };
-            if sets.iter().flat_map(|it| it.ranges()).all(is_own) {
-                router_addresses = router_addresses.union(&union_of_sets(sets));
+            if sets.iter().all(is_own) {
+                router_addresses.extend(sets);
             }
         }
         to::NamedDestinations {
@@ -275,8 +278,14 @@ impl<'a> FirewallCompiler<'a> {
                 None => single_range_set([]),
             },
             AddressMatch::Subnets(reference) => {
-                let subnets = self.router.resolve_subnet(reference).into_iter();
-                single_range_set(subnets.flat_map(prefix_ranges))
+                let resolve = || RangeSet::of_prefixes(self.router.resolve_subnet(reference));
+                let mut known = self.subnets.borrow_mut();
+                let set = known.entry(reference.clone());
+                let set = set.or_insert_with(|| Arc::new(resolve()));
+                if set.ranges().len() < MIN_SHARED_RANGES {
+                    return single_range_set(set.ranges().iter().copied());
+                }
+                vec![Arc::clone(set)]
             }
             AddressMatch::Router => vec![Arc::clone(&self.router_addresses)],
         }

@@ -1,6 +1,7 @@
 //! The ordered firewall rules. The first match decides.
 
 use std::cell::Cell;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use types::shaping::Marking;
@@ -48,7 +49,7 @@ pub struct FirewallRule {
 #[derive(Clone, Debug, Default)]
 pub struct NamedDestinations {
     /// The router's addresses that the rule names as such, and not as part of a network.
-    pub router_addresses: RangeSet,
+    pub router_addresses: Vec<Arc<RangeSet>>,
     /// The destination port numbers that the rule lists and excludes.
     pub ports: FieldCondition,
     /// Whether the destination can stand for the public address of a port forward.
@@ -65,6 +66,12 @@ pub struct MatchedRules<'a> {
 }
 
 impl NamedDestinations {
+    /// Whether the rule names `address` as an address of the router.
+    pub fn has_router_address(&self, address: IpAddr) -> bool {
+        let mut sets = self.router_addresses.iter();
+        sets.any(|it| it.contains(address_key(address)))
+    }
+
     /// Whether the rule lists destination ports.
     pub const fn has_ports(&self) -> bool {
         !self.ports.include.is_empty()

@@ -94,6 +94,12 @@ impl RangeSet {
         self.0.get(at).is_some_and(|(start, _)| *start <= last)
     }
 
+    /// Whether every key from `first` to `last` is a member.
+    pub fn contains_range(&self, (first, last): Range) -> bool {
+        let at = self.0.partition_point(|(_, end)| *end < last);
+        self.0.get(at).is_some_and(|(start, _)| *start <= first)
+    }
+
     /// Whether the sets have a common member.
     pub fn intersects(&self, other: &Self) -> bool {
         let (few, many) = self.ordered_by_range_count(other);

@@ -1,6 +1,7 @@
 //! Resolves references to the subnets of an interface, and to hosts in them.
 
 use core::fmt;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv6Net};
@@ -76,11 +77,9 @@ impl Router {
         let named = self
             .all_interfaces()
             .filter(|it| it.name == reference.interface);
-        let mut all = Vec::new();
-        for subnet in named.flat_map(NetworkInterface::subnets) {
-            all.extend(reference.select_from(subnet).filter(|it| !all.contains(it)));
-        }
-        all
+        let (subnets, mut seen) = (named.flat_map(NetworkInterface::subnets), BTreeSet::new());
+        let selected = subnets.filter_map(|it| reference.select_from(it));
+        selected.filter(|it| seen.insert(*it)).collect()
     }
 
     /// The prefixes that the `address` lines of `service` stand for on this router.
