@@ -13,9 +13,9 @@ use crate::status::NodeView;
 
 /// The time limit for a node to apply a commit, before the allowance for its size. A small commit takes milliseconds.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time limit for replying to a commit, counted from its start. It is below the 12 s after which the API reports an
+/// The time limit for replying to a commit, counted from its start. It is below the 29 s after which the API reports an
 /// unknown outcome.
-const COMMIT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const COMMIT_REPLY_TIMEOUT: Duration = Duration::from_secs(27);
 
 /// The extra time that a node gets to process the configuration `text`: half a second per megabyte.
 pub(super) fn extra_time_for_config_size(text: &str) -> Duration {
