@@ -98,7 +98,7 @@ impl MemberWithSockets {
                 .or_else(|| open(Filter::conflict_probes(plan.probe_address()?))),
             liveness_socket: before
                 .and_then(|known| known.liveness_socket.clone())
-                .or_else(|| open(Filter::liveness_frames())),
+                .or_else(|| shared(PacketSocketPair::open_liveness(plan.resolved_device?))),
             link_check_reply_socket: before
                 .and_then(|known| known.link_check_reply_socket.clone())
                 .or_else(|| open(Filter::link_check_replies(family, plan.device_mac()))),

@@ -9,7 +9,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd as _, OwnedFd};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv,
+    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv, setsockopt,
+    sockopt,
 };
 use socket2::{Domain, SockAddr, Socket, Type};
 use types::{MacAddr, VlanId};
@@ -23,6 +24,9 @@ pub(crate) const SO_PRIORITY_CONTROL: u32 = 7;
 
 /// The requested send buffer size, large enough for the announcements of a trunk. `net.core.wmem_max` may limit it.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
+
+/// The receive buffer size for the hellos of a trunk. Those of 4,094 VLANs arrive in bursts of 410.
+const HELLO_BUFFER_BYTES: usize = 1 << 20;
 
 /// One VLAN of a network device, with the device's current index and MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -52,6 +56,15 @@ impl PacketSocketPair {
             Family::V6 => MacAddr::multicast_v6(vrrp::GROUP_V6),
         };
         join_multicast(&port.receiver, device.index, group)?;
+        Ok(port)
+    }
+
+    /// Opens the sockets for the peer's liveness frames and hellos.
+    pub(crate) fn open_liveness(device: Device) -> io::Result<Self> {
+        let port = Self::open(device, &Filter::liveness_frames())?;
+        // Only a process outside a user namespace may exceed `net.core.rmem_max`.
+        setsockopt(&port.receiver, sockopt::RcvBufForce, &HELLO_BUFFER_BYTES)
+            .or_else(|_| port.receiver.set_recv_buffer_size(HELLO_BUFFER_BYTES))?;
         Ok(port)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use types::Giid;
+use types::{Giid, Name};
 
 use crate::control::context::DataPlaneContext;
 use crate::control::devices::RunningDataPlaneConfig;
@@ -19,6 +19,12 @@ use crate::stats::counters::{Counter, InterfaceCounters};
 pub struct InterfacesHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl InterfacesHandle<'_> {
+    /// The configured name of one interface.
+    pub fn name(self, interface: Giid) -> Option<Name> {
+        let live = self.0.running_plan.load();
+        Some(live.topology.by_giid(interface)?.plan.name.clone())
+    }
+
     /// The link state of one interface.
     pub fn link_state(self, interface: Giid) -> Option<crate::io::device::LinkState> {
         let live = self.0.running_plan.load();

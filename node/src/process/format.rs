@@ -12,9 +12,8 @@ use super::site::NodeIdentity;
 
 /// The configured name of an interface, or its global ID if the running plan lacks it.
 pub(crate) fn interface_display_name(data_plane: &forwarding::Handle, giid: Giid) -> String {
-    let interfaces = data_plane.interfaces().list();
-    let found = interfaces.iter().find(|interface| interface.giid == giid);
-    found.map_or_else(|| format!("giid {giid}"), |it| it.name.to_string())
+    let name = data_plane.interfaces().name(giid);
+    name.map_or_else(|| format!("giid {giid}"), |it| it.to_string())
 }
 
 /// Describes the cause of a role change, with node and interface names.
