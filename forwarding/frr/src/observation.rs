@@ -183,7 +183,7 @@ impl ProtocolSnapshot {
                     .push((Origin::Ospf, description));
             }
             let is_converged = has_full && there.clone().all(is_done);
-            // Routes across a shared link need the adjacency with its designated router, whoever their next hop is.
+            // Routes across a shared link need the adjacency with its designated router, for any next hop.
             let heard = there.filter(|_| is_converged).filter_map(|it| it.address);
             self.heard_neighbors.extend(heard.map(|address| Neighbor {
                 origin: Origin::Ospf,

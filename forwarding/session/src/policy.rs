@@ -471,14 +471,18 @@ impl Policy {
         self.services.covering(destination)
     }
 
-    /// The destination prefixes of the enabled services, in groups that have the same length and the same services.
+    /// The destination prefixes of services, in groups. Prefixes that are in the same groups have the same length, the
+    /// same services and the same denials.
     pub fn service_prefix_groups(&self) -> impl Iterator<Item = Vec<IpNet>> {
-        self.services.prefix_groups()
+        let denying = self.denying_services.prefix_groups();
+        self.services.prefix_groups().chain(denying)
     }
 
-    /// The destination prefixes at whose bounds the denials change.
-    pub fn denial_prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.denying_services.prefixes()
+    /// The prefixes of denials that an `allow` rule names. The rule may pass them, and not the others of their group.
+    pub fn named_denial_prefixes(&self) -> impl Iterator<Item = IpNet> {
+        let rules = self.firewall().rules().iter();
+        let allowing = rules.filter(|it| it.action == Action::Allow);
+        allowing.flat_map(|it| self.denying_services.prefixes_named_by(it))
     }
 
     /// The source prefixes that assign tenants.

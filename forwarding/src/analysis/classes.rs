@@ -169,7 +169,7 @@ impl AnalysisInput {
             .filter_map(|it| nat.interface(it.plan.giid))
             .flat_map(|it| &it.proxy_arp_and_ndp_prefixes);
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
-        prefixes.extend(policy.denial_prefixes());
+        prefixes.extend(policy.named_denial_prefixes());
         let peer_routes = policy.services().filter_map(|it| it.peer_routes.as_ref());
         prefixes.extend(peer_routes.flat_map(|it| it.prefixes().chain(it.shared_networks.clone())));
         prefixes.extend(self.prefixes_of_egress_rule());
@@ -294,17 +294,20 @@ pub(super) fn partition_by_prefix(
     partition_by_groups(std::iter::empty(), &distinct, excluded)
 }
 
-/// Like [`partition_by_prefix`], for the prefixes of `groups` and `distinct`. Prefixes of one group that lie directly in the
-/// same prefix share a class, unless they are also in `distinct`.
+/// Like [`partition_by_prefix`], for the prefixes of `groups` and `distinct`. Prefixes of the same groups that lie directly in
+/// the same prefix share a class, unless they are also in `distinct`.
 pub(super) fn partition_by_groups(
     groups: impl Iterator<Item = Vec<IpNet>>,
     distinct: &BTreeSet<IpNet>,
     excluded: &RangeSet,
 ) -> Vec<RangeSet> {
     let defaults = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
-    let mut sorted = BTreeMap::new();
+    let mut sorted = BTreeMap::<_, Option<Vec<_>>>::new();
     for (group, prefixes) in groups.enumerate() {
-        sorted.extend(prefixes.into_iter().map(|it| (it, Some(group))));
+        for prefix in prefixes {
+            let memberships = sorted.entry(prefix).or_default();
+            memberships.get_or_insert_default().push(group);
+        }
     }
     sorted.extend(distinct.iter().chain(&defaults).map(|it| (*it, None)));
     // In this order, each prefix follows the prefixes that contain it.

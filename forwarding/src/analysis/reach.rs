@@ -290,7 +290,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         }
     }
 
-    /// The interfaces by which the flow `key` of `tenant` can leave, whoever else its sender is.
+    /// The interfaces by which the flow `key` of `tenant` can leave, for any of its senders.
     pub(super) fn possible_exits(
         &self,
         tenant: Option<&'a Name>,

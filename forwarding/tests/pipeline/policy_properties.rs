@@ -191,6 +191,13 @@ impl RandomGenerator {
             ),
             _ => public_service(prefix, vec![uplink_route(SERVER, 1, 1)]),
         };
+        if service.transports.is_empty() && self.one_in(3) {
+            let alike = ["198.19.0.0/24", "198.19.7.0/24", "198.51.100.0/24"];
+            let alike = alike.into_iter().filter(|it| *it != prefix);
+            service
+                .prefixes
+                .extend(alike.map(|it| it.parse::<ipnet::IpNet>().unwrap()));
+        }
         service.name = format!("s{name}").into();
         service.default_access = self.pick(&[
             DefaultAccess::Public,

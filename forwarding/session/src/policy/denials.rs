@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use prefix_trie::joint::map::JointPrefixMap;
 use types::{FlowKey, Name, Protocol};
 
@@ -11,10 +11,11 @@ use super::firewall::FirewallRule;
 use super::flow_match::FieldCondition;
 use super::input::{AccessRule, ServiceInput, Transport};
 use super::ranges::{
-    Range, RangeSet, address_key, match_values_of_protocol, prefix_ranges, transport_key,
+    Range, RangeSet, address_from_key, address_key, match_values_of_protocol, prefix_ranges,
+    transport_key,
 };
 use super::rule::RuleLabel;
-use super::services::{Service, ServiceMatch, compile_service};
+use super::services::{Service, ServiceMatch, compile_service, group_prefixes};
 use super::tenants::is_self_or_ancestor;
 
 /// The services that are disabled or deny some sender, indexed by destination.
@@ -22,8 +23,6 @@ use super::tenants::is_self_or_ancestor;
 pub(super) struct DenyingServices {
     services: Vec<DenyingService>,
     by_prefix: JointPrefixMap<IpNet, BySinglePort>,
-    /// The prefixes at whose bounds the denials change.
-    boundaries: Vec<IpNet>,
 }
 
 /// The services of one prefix, each with a transport. All but those for a single port have the key `None`.
@@ -59,16 +58,6 @@ impl DenyingServices {
             let positions: Vec<_> = all
                 .filter(|it| !service.access.is_allow_rule(*it))
                 .collect();
-            if service.access.denials().next().is_some() {
-                self.boundaries.extend(&input.prefixes);
-            } else {
-                // A default depends only on the length of its prefix, so neighbours of one length are alike.
-                let mut all = input.prefixes.clone();
-                all.sort_unstable_by_key(IpNet::prefix_len);
-                let alike = all.chunk_by(|a, b| a.prefix_len() == b.prefix_len());
-                self.boundaries
-                    .extend(alike.flat_map(|it| IpNet::aggregate(&it.to_vec())));
-            }
             let index = self.services.len();
             for prefix in &input.prefixes {
                 let lists = self.by_prefix.entry(prefix.trunc()).or_default();
@@ -90,8 +79,28 @@ impl DenyingServices {
         self.services.is_empty()
     }
 
-    pub(super) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
-        self.boundaries.iter().map(IpNet::trunc)
+    /// All prefixes, in groups that have the same length and the same services.
+    pub(super) fn prefix_groups(&self) -> impl Iterator<Item = Vec<IpNet>> {
+        group_prefixes(self.by_prefix.iter().map(|(prefix, lists)| {
+            let services = lists.values().flatten().map(|it| it.0);
+            (prefix, services.collect())
+        }))
+    }
+
+    /// The prefixes that contain all destinations which `rule` lists in their family.
+    pub(super) fn prefixes_named_by(&self, rule: &FirewallRule) -> Vec<IpNet> {
+        let (listed, mut all) = (&rule.conditions.destination, Vec::new());
+        for family in [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())] {
+            let ranges = prefix_ranges(family);
+            let mut ranges =
+                ranges.flat_map(|range| listed.include.iter().flat_map(move |it| it.within(range)));
+            if let Some((first, _)) = ranges.next() {
+                let first = IpNet::from(address_from_key(first));
+                let covering = self.by_prefix.cover(&first).map(|it| it.0);
+                all.extend(covering.filter(|it| is_within_prefix(listed, *it)));
+            }
+        }
+        all
     }
 
     pub(super) fn transports(&self, destination: IpAddr) -> Vec<&Transport> {

@@ -141,7 +141,7 @@ impl RangeSet {
     }
 
     /// The members from `first` to `last`.
-    fn within(&self, (first, last): Range) -> impl Iterator<Item = Range> {
+    pub(super) fn within(&self, (first, last): Range) -> impl Iterator<Item = Range> {
         let at = self.0.partition_point(|(_, end)| *end < first);
         let rest = self.0.get(at..).unwrap_or_default().iter();
         rest.take_while(move |(start, _)| *start <= last)

@@ -168,13 +168,10 @@ impl Services {
 
     /// All prefixes, in groups that have the same length and the same services.
     pub(crate) fn prefix_groups(&self) -> impl Iterator<Item = Vec<IpNet>> {
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for (prefix, list) in self.prefixes.iter() {
-            let services: Vec<_> = list.iter().map(|(_, it)| it.service_index).collect();
-            let group = groups.entry((prefix.addr().is_ipv4(), prefix.prefix_len(), services));
-            group.or_default().push(prefix);
-        }
-        groups.into_values()
+        group_prefixes(self.prefixes.iter().map(|(prefix, list)| {
+            let services = list.iter().map(|(_, it)| it.service_index);
+            (prefix, services.collect())
+        }))
     }
 
     /// The services that cover `destination`, in order of precedence.
@@ -265,6 +262,18 @@ impl ServicesForPrefix {
         let both = other.into_iter().chain(single);
         both.min_by_key(|(position, _)| position).map(|(_, it)| it)
     }
+}
+
+/// Groups the prefixes that have the same family, length and indexes of services.
+pub(super) fn group_prefixes(
+    all: impl Iterator<Item = (IpNet, Vec<usize>)>,
+) -> impl Iterator<Item = Vec<IpNet>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (prefix, services) in all {
+        let group = groups.entry((prefix.addr().is_ipv4(), prefix.prefix_len(), services));
+        group.or_default().push(prefix);
+    }
+    groups.into_values()
 }
 
 /// For each prefix, the services configured with exactly that prefix: narrow port ranges first, all transports last.

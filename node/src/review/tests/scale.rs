@@ -160,6 +160,27 @@ fn many_denied_ports_and_a_service_with_many_addresses_are_reviewed_completely()
 }
 
 #[test]
+fn denial_of_many_addresses_and_ports_is_reviewed_completely_with_its_exception() {
+    let entries = repeated(600, |it| {
+        let (address, port) = (address([198, 19, 0, 0], 2 * it), 1_000 + 2 * it);
+        format!(
+            "service listed address {address}/32
+             service listed transport udp port-range {port} end-port {port}"
+        )
+    });
+    let exception = "firewall rule 5\ntenant lan\ndestination 198.19.0.76\nprotocol udp\ndestination-port 1000\naction allow\nexit";
+    let routed = "router pair service-route listed\nservice-name listed\nnext-hop a wan interface wan\nexit\n";
+    for state in [routed, "service listed enabled false\n"] {
+        let site = entries.clone() + "service listed access-policy lan permission deny\n" + state;
+        let (old, new) = (site_with(&site), site_with(&(site + exception)));
+        let review = review_config(Some(&old), &new, None);
+        assert_eq!(review.access_changes, ["lan gains UDP 1000 to 198.19.0.76"]);
+        let mut problems = review.problems.iter();
+        assert!(!problems.any(|it| it.reason.contains("too large")));
+    }
+}
+
+#[test]
 fn long_list_of_gains_hides_no_loss() {
     let old = vlans(10);
     let new = old.replace("service internet access-policy t7 permission allow", "") + &forwards(60);
