@@ -1,6 +1,6 @@
 //! Gives each host that the policy names a placeholder address in every subnet where it could be.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -10,12 +10,16 @@ use ipnet::IpNet;
 use session::policy::{RangeSet, address_from_key, address_key};
 use types::{MacAddr, Name};
 
+/// The maximum number of placeholders of all hosts together.
+const MAX_PLACEHOLDERS: usize = 250_000;
+
 /// The placeholders of each host. Its MAC addresses are part of its key, so that a change of them is a change of access.
 #[derive(Default)]
 pub(super) struct HostPlaceholders(BTreeMap<(Name, Vec<MacAddr>), Arc<RangeSet>>);
 
 impl HostPlaceholders {
     /// Takes addresses downwards from the end of each subnet's upper half, except those that the policy names singly.
+    /// If a subnet has no room for all hosts, the next subnet starts with those that were left out.
     pub(super) fn new(configurations: &[&Valid], router: &str) -> Self {
         let (mut hosts, mut subnets, mut taken) =
             (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
@@ -45,6 +49,8 @@ impl HostPlaceholders {
                 }
             }
         }
+        let per_subnet = MAX_PLACEHOLDERS / subnets.len().max(1);
+        let mut waiting: VecDeque<_> = hosts.values_mut().collect();
         for subnet in subnets {
             let (first, last) = (
                 address_key(subnet.network()),
@@ -52,9 +58,12 @@ impl HostPlaceholders {
             );
             let upper = (first.midpoint(last)..last).rev().map(address_from_key);
             let free = upper.filter(|it: &IpAddr| !taken.contains(it));
-            for (addresses, address) in hosts.values_mut().zip(free) {
+            let mut placed = 0;
+            for (addresses, address) in waiting.iter_mut().zip(free.take(per_subnet)) {
                 addresses.push(IpNet::from(address));
+                placed += 1;
             }
+            waiting.rotate_left(placed);
         }
         let sets = hosts.into_iter();
         Self(
