@@ -1,8 +1,10 @@
 //! Configurations at the documented limits, and beyond the memory that a node may use for one.
 
-use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
@@ -19,15 +21,22 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(candidate_that_exhausts_its_review_is_refused).mark_as_slow(),
+    case!(trunk_with_all_vlans_stays_protected)
+        .mark_as_slow()
+        .run_alone(),
     case!(each_limit_fits_in_a_gibibyte)
         .mark_as_slow()
-        .run_alone(),
+        .run_alone()
+        .with_timeout(Duration::from_mins(20)),
     case!(each_pair_of_limits_fits_in_a_gibibyte)
         .mark_as_slow()
-        .run_alone(),
+        .run_alone()
+        .with_timeout(Duration::from_mins(90)),
 ];
 
 const EXTREMES: &str = include_str!("large_configs/extremes.txt");
+const ONE_MORE_RULE: &str =
+    "config authority firewall rule 5\ndestination-port 23\naction drop\nexit\n";
 const SPARE_BYTES: u64 = 1 << 30;
 
 /// The name and the text of each part of [`EXTREMES`].
@@ -63,6 +72,11 @@ fn fill_placeholders(lines: &str, index: u32, number: u32) -> String {
         ),
         ("{user}", format!("{}.{low}", 64 + u16::from(high))),
         ("{lease}", format!("198.18.{}.{low}", 193 + u16::from(high))),
+        (
+            "{own}",
+            Ipv4Addr::from_bits(0xc612_8801 + 8 * index).to_string(),
+        ),
+        ("{other-mac}", format!("02:02:00:00:{high:02x}:{low:02x}")),
         ("{mac}", format!("02:01:00:00:{high:02x}:{low:02x}")),
         ("{key}", data_encoding::BASE64.encode(&key)),
     ];
@@ -80,7 +94,10 @@ fn expand(parts: &[(&str, &str)]) -> Result<String> {
     let (mut text, mut number) = ("config authority\n".to_owned(), 10);
     for block in parts.iter().flat_map(|it| it.1.split("* ").skip(1)) {
         let (count, lines) = block.split_once('\n').context("a block has no lines")?;
-        let count = count.parse::<u32>()?.div_ceil(parts.len().try_into()?);
+        let count = match count.strip_suffix(" always") {
+            Some(count) => count.parse()?,
+            None => count.parse::<u32>()?.div_ceil(parts.len().try_into()?),
+        };
         for index in 2..2 + count {
             number += 1;
             text += &fill_placeholders(lines, index, number);
@@ -106,26 +123,50 @@ fn start_limited_pair(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side, S
     Ok((pair, active, base))
 }
 
-fn candidate_that_exhausts_its_review_is_refused(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, mut text) = start_limited_pair(sandbox, TANDEM_BINARY)?;
-    for index in 0..20_000 {
-        let (address, port) = (
-            Ipv4Addr::from_bits(0xc613_0000 + 2 * index),
-            1_000 + 2 * index,
-        );
-        writeln!(text, "config authority service large address {address}/32")?;
-        writeln!(
-            text,
-            "config authority service large transport tcp port-range {port}"
-        )?;
+/// Lowers the memory limit of each review that the node `pid` runs at present.
+fn limit_reviews(pid: u32) -> Result<()> {
+    let arguments = ["-P", &pid.to_string(), "-f", "review-candidate"];
+    let found = Command::new("pgrep").args(arguments).output()?;
+    for child in String::from_utf8(found.stdout)?.lines() {
+        // The child may have ended.
+        Command::new("prlimit")
+            .args(["--pid", child, "--data=16000000"])
+            .output()?;
     }
-    pair.commit(active, &text)?
-        .expect_exit(1, &["more than 900 MiB"])?;
+    Ok(())
+}
+
+fn candidate_that_exhausts_its_review_is_refused(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, base) = start_limited_pair(sandbox, TANDEM_BINARY)?;
+    let part = extremes().into_iter().find(|it| it.0 == "service-entries");
+    let text = base + &expand(part.as_slice())?;
+    let pid = pair.process_id(Member::Node(active))?;
+    let is_done = AtomicBool::new(false);
+    let refused = std::thread::scope(|scope| {
+        scope.spawn(|| while !is_done.load(Relaxed) && limit_reviews(pid).is_ok() {});
+        let refused = pair.commit(active, &text);
+        is_done.store(true, Relaxed);
+        refused
+    });
+    refused?.expect_exit(1, &["more than 900 MiB"])?;
     pair.check_running()?;
     connect_client_to_server(&pair.network, SERVER.into()).map(drop)
 }
 
-/// Validates each of `combinations`. With an optimised `TANDEM_PROGRAM`, also commits it and takes it back.
+fn trunk_with_all_vlans_stays_protected(sandbox: &Sandbox) -> Result<()> {
+    let Ok(program) = std::env::var("TANDEM_PROGRAM") else {
+        println!("skipped: a trunk with 4,090 VLANs (needs an optimised TANDEM_PROGRAM)");
+        return Ok(());
+    };
+    let (mut pair, active, base) = start_limited_pair(sandbox, &program)?;
+    let part = extremes().into_iter().find(|it| it.0 == "vlans");
+    let vlans = expand(part.as_slice())?.replace("dns-forwarder true\n", "");
+    pair.commit(active, &(base + &vlans))?.expect_exit(0, &[])?;
+    pair.expect_no_failover(active, Duration::from_secs(30))?;
+    pair.wait_for_ha_verdict(active, "protected").map(drop)
+}
+
+/// Validates each of `combinations`. With an optimised `TANDEM_PROGRAM`, also commits it, edits it and takes it back.
 fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -> Result<()> {
     let optimised = std::env::var("TANDEM_PROGRAM").ok();
     if optimised.is_none() {
@@ -147,7 +188,10 @@ fn check_combinations(sandbox: &Sandbox, combinations: Vec<Vec<(&str, &str)>>) -
             String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{names:?}: {said:.2000}");
         let validated = clock.now() - start;
-        for text in [&text, &base].into_iter().filter(|_| optimised.is_some()) {
+        // The review of an edit holds two large configurations.
+        let edited = (parts.len() == 1).then(|| text.clone() + ONE_MORE_RULE);
+        let texts = [Some(&text), edited.as_ref(), Some(&base)].into_iter();
+        for text in texts.flatten().filter(|_| optimised.is_some()) {
             let committed = pair.commit(active, text)?.expect_exit(0, &[]);
             committed.with_context(|| format!("{names:?}"))?;
             pair.check_running()?;

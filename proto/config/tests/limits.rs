@@ -64,7 +64,7 @@ fn site_with_many_addresses(count: usize) -> String {
 
 #[test]
 fn products_of_two_long_lists_are_refused_before_they_are_built() {
-    let ports = "service s transport tcp port-range NUMBER";
+    let ports = "service s transport tcp port-range NUMBER end-port NUMBER";
     for (first, repeated) in [
         ("", "service s address 2001:db8::NUMBER/128\nPORTS"),
         ("service s address subnet:v1", "PORTS"),
