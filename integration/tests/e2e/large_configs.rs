@@ -143,7 +143,11 @@ fn candidate_that_exhausts_its_review_is_refused(sandbox: &Sandbox) -> Result<()
     let pid = pair.process_id(Member::Node(active))?;
     let is_done = AtomicBool::new(false);
     let refused = std::thread::scope(|scope| {
-        scope.spawn(|| while !is_done.load(Relaxed) && limit_reviews(pid).is_ok() {});
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) && limit_reviews(pid).is_ok() {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        });
         let refused = pair.commit(active, &text);
         is_done.store(true, Relaxed);
         refused
