@@ -52,12 +52,10 @@ fn site_with_many_addresses(count: usize) -> String {
     for index in 1..=count {
         let (high, low) = (index / 256, index % 256);
         let interface = format!("{port} network-interface v{index}");
-        writeln!(
-            text,
-            "{interface} vlan {index}\n{interface} neighborhood site description all
-             {port} network-interface v1 address 10.{high}.{low}.1 prefix-length 24"
-        )
-        .unwrap();
+        text.extend([
+            format!("{interface} vlan {index}\n{interface} neighborhood site description all\n"),
+            format!("{port} network-interface v1 address 10.{high}.{low}.1 prefix-length 24\n"),
+        ]);
     }
     text
 }
