@@ -11,6 +11,7 @@ use session::policy::{
 use types::{Endpoint, Protocol};
 
 use super::AnalysisInput;
+use super::address_names::AddressNames;
 use super::assertion::Counterexample;
 use super::change_list::{AccessChange, ChangeKind};
 use super::classes::{all_addresses_of_family, valid_protocols_and_ports};
@@ -25,12 +26,15 @@ pub const MAX_LISTED_CHANGES: usize = 40;
 
 const MAX_DESCRIBED_RANGES: usize = 1_000;
 
+/// The number of named ranges that the description of one set examines.
+const MAX_NAMED_RANGES: usize = 4 * MAX_DESCRIBED_RANGES;
+
 /// Formats access changes and flows as sentences, using names for known address sets.
 #[derive(Debug)]
 pub struct FlowFormatter {
     /// The addresses that no host can have. A printed prefix may cover them even if they are not in the described set.
     non_host_addresses: RangeSet,
-    named_sets: Vec<(RangeSet, String)>,
+    names: AddressNames,
 }
 
 impl FlowFormatter {
@@ -40,7 +44,7 @@ impl FlowFormatter {
         let non_host_addresses = special.fold(RangeSet::default(), |all, it| all.union(&it));
         Self {
             non_host_addresses,
-            named_sets,
+            names: AddressNames::new(named_sets),
         }
     }
 
@@ -185,7 +189,7 @@ impl FlowFormatter {
         );
         let any = format!("any IPv{} address", if is_ipv4 { 4 } else { 6 });
         // The ranges around a named set would show its addresses, which may be placeholders.
-        let is_name = |item: &String| self.named_sets.iter().any(|(_, name)| name == item);
+        let is_name = |item: &String| self.names.is_name(item);
         if excluded.is_empty() {
             any
         } else if is_larger(set, &others)
@@ -205,19 +209,21 @@ impl FlowFormatter {
     /// Formats the addresses of `set` as names, prefixes and ranges. These may also cover addresses in `gaps`, but no
     /// others.
     fn describe_addresses(&self, set: &RangeSet, gaps: &RangeSet) -> Vec<String> {
-        let (mut items, mut rest) = (Vec::new(), set.clone());
-        for (addresses, name) in self.named_sets.iter().filter(|(it, _)| it.intersects(set)) {
-            // A name inside a wider range needs no mention.
-            let part = addresses.intersection(set);
-            let is_inside = |it: &Range| {
-                let below = it.0.saturating_sub(1 << 16);
-                set.contains(below) && self.name_of(address_from_key(below)).is_none()
-            };
-            if !part.ranges().iter().all(is_inside) {
-                items.push(name.clone());
-                rest = rest.difference(addresses);
-            }
-        }
+        let named = || {
+            let parts = set.ranges().iter().flat_map(|it| self.names.within(*it));
+            parts.take(MAX_NAMED_RANGES)
+        };
+        // A name inside a wider range needs no mention.
+        let is_inside = |it: Range| {
+            let below = it.0.saturating_sub(1 << 16);
+            set.contains(below) && self.names.of(below).is_none()
+        };
+        let mentioned = named().filter(|it| !is_inside(it.0)).map(|it| it.1);
+        let mentioned: BTreeMap<_, _> = mentioned.collect();
+        let parts = named().filter(|(_, (position, _))| mentioned.contains_key(position));
+        let rest = set.difference(&parts.map(|it| it.0).collect());
+        let listed = mentioned.into_values().take(MAX_DESCRIBED_RANGES);
+        let mut items: Vec<_> = listed.cloned().collect();
         let joined = rest.union(gaps);
         let is_used = |it: &&Range| rest.intersects_range(**it);
         let ranges = joined.ranges().iter().filter(is_used);
@@ -260,8 +266,7 @@ impl FlowFormatter {
     }
 
     fn name_of(&self, address: IpAddr) -> Option<&String> {
-        let mut all = self.named_sets.iter();
-        all.find_map(|(set, name)| set.contains(address_key(address)).then_some(name))
+        self.names.of(address_key(address))
     }
 
     /// Formats an address, and its port unless that is 0.

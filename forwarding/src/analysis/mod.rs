@@ -5,6 +5,7 @@
 //! which are stored as decision diagrams, and only to the flows that a question concerns. All paths count as live, so a flow
 //! can have several.
 
+mod address_names;
 mod address_order;
 mod assertion;
 mod change_list;

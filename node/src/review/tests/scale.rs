@@ -181,6 +181,23 @@ fn denial_of_many_addresses_and_ports_is_reviewed_completely_with_its_exception(
 }
 
 #[test]
+fn host_that_a_full_subnet_leaves_out_is_tried_in_the_next() {
+    let hosts = repeated(140, |it| {
+        format!(
+            "host h{it:03} mac-address 02:00:00:00:00:{it:02x}\naddress-set all address h{it:03}"
+        )
+    });
+    let site = vlans(10) + &hosts;
+    let rule = "firewall rule 5\nsource h139\ndestination 198.51.100.7\naction drop\nexit";
+    let review = review_config(Some(&site_with(&site)), &site_with(&(site + rule)), None);
+    let changes = review.access_changes;
+    assert!(
+        matches!(&changes[..], [only] if only.contains("host h139 at") && only.contains("loses")),
+        "{changes:#?}"
+    );
+}
+
+#[test]
 fn long_list_of_gains_hides_no_loss() {
     let old = vlans(10);
     let new = old.replace("service internet access-policy t7 permission allow", "") + &forwards(60);
