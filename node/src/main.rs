@@ -162,7 +162,7 @@ fn run_member(file: &Path, kind: ProcessKind) -> anyhow::Result<()> {
         tracing::warn!(%problem, "node.toml");
     }
     // Two providers in one process would panic at the first handshake; this one is chosen here.
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = identity::crypto_provider();
     if provider.install_default().is_err() {
         anyhow::bail!("another TLS provider was installed before ours");
     }

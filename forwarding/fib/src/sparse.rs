@@ -9,7 +9,7 @@ pub(crate) struct SparseArray<T, const WORDS: usize> {
     /// The number of items before each bitmap word, so that a lookup needs only one population count.
     items_before_word: [u16; WORDS],
     /// The items in index order. They are stored inline if few, because most IPv6 nodes have only one.
-    items: SmallVec<[T; 2]>,
+    items: SmallVec<T, 2>,
 }
 
 impl<T, const WORDS: usize> Default for SparseArray<T, WORDS> {
@@ -23,7 +23,7 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
         Self {
             occupied: [0; WORDS],
             items_before_word: [0; WORDS],
-            items: SmallVec::new_const(),
+            items: SmallVec::new(),
         }
     }
 

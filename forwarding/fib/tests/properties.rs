@@ -90,14 +90,14 @@ proptest! {
         let mut transferred = 0;
         for turn in (first_turn..=u8::MAX).chain(0..first_turn) {
             let (delta, is_all) = fib.limited_delta_to(&wanted, most, turn);
-            let written = postcard::to_stdvec(&delta)?;
+            let written = postcard::to_vec(&delta)?;
             prop_assert!(delta.len() <= most && written.len() <= delta.max_encoded_len() + 2);
             fib.apply(&postcard::from_bytes(&written)?);
             transferred += delta.len();
             prop_assert_eq!(is_all, fib == wanted);
         }
         prop_assert_eq!(transferred, different);
-        prop_assert_eq!(postcard::from_bytes::<Fib>(&postcard::to_stdvec(&fib)?)?, wanted);
+        prop_assert_eq!(postcard::from_bytes::<Fib>(&postcard::to_vec(&fib)?)?, wanted);
     }
 }
 

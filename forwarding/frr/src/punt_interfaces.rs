@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use nix::net::if_::if_nametoindex;
-use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth};
+use rtnetlink::{Handle, LinkUnspec, LinkVeth};
 use runtime::daemon::{Namespace, NamespaceError, error_mapper_for_step};
 use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
@@ -41,7 +41,7 @@ impl PuntInterfaces {
         let (socket, netlink, _) =
             opened.map_err(error_mapper_for_step("open a netlink socket"))?;
         let mut connection = JoinSet::new();
-        connection.spawn(socket);
+        connection.spawn(async { drop(socket.await) });
         let mut all = Self {
             pairs: Vec::new(),
             loopbacks: BTreeSet::new(),
@@ -65,17 +65,17 @@ impl PuntInterfaces {
     ) -> io::Result<VethPair> {
         let giid = interface.giid;
         let (frr_end, peer_end) = (frr_device_name(giid), format!("t{}", giid.0));
-        let pair = LinkVeth::new(&frr_end, &peer_end).index(frr_device_ifindex(giid));
+        let pair = LinkVeth::new(&frr_end, &peer_end).ifindex(frr_device_ifindex(giid));
         let link = || self.netlink.link();
         let added = link().add(pair.build()).execute().await;
         added.map_err(io::Error::other)?;
         let indexes = move || Ok((if_nametoindex(&*frr_end)?, if_nametoindex(&*peer_end)?));
         let (frr_ifindex, data_plane_ifindex) = namespace.run(indexes).await?;
         let ours =
-            LinkUnspec::new_with_index(frr_ifindex).address(MacAddr::PUNT_INTERFACE.0.to_vec());
+            LinkUnspec::new_with_ifindex(frr_ifindex).address(MacAddr::PUNT_INTERFACE.0.to_vec());
         let ends = [
             ours.mtu(interface.mtu.into()).arp(false),
-            LinkUnspec::new_with_index(data_plane_ifindex).mtu(u16::MAX.into()),
+            LinkUnspec::new_with_ifindex(data_plane_ifindex).mtu(u16::MAX.into()),
         ];
         for end in ends {
             let set = link().set(end.up().build()).execute().await;
@@ -83,7 +83,7 @@ impl PuntInterfaces {
         }
         for address in &interface.addresses {
             let (ip, len) = (address.addr(), address.prefix_len());
-            let request = self.netlink.address().add(frr_ifindex, ip, len);
+            let request = self.netlink.address().add_ip(frr_ifindex, ip, len);
             request.execute().await.map_err(io::Error::other)?;
         }
         Ok(VethPair {
@@ -98,20 +98,11 @@ impl PuntInterfaces {
             let addresses = self.netlink.address();
             let len = ipnet::IpNet::from(address).prefix_len();
             let result = if wanted.contains(&address) {
-                let request = addresses.add(LOOPBACK_IFINDEX, address, len);
+                let request = addresses.add_ip(LOOPBACK_IFINDEX, address, len);
                 request.execute().await
             } else {
-                let message = match address {
-                    IpAddr::V4(ip) => AddressMessageBuilder::<Ipv4Addr>::new()
-                        .index(LOOPBACK_IFINDEX)
-                        .address(ip, len)
-                        .build(),
-                    IpAddr::V6(ip) => AddressMessageBuilder::<Ipv6Addr>::new()
-                        .index(LOOPBACK_IFINDEX)
-                        .address(ip, len)
-                        .build(),
-                };
-                addresses.del(message).execute().await
+                let request = addresses.del_ip(LOOPBACK_IFINDEX, address, len);
+                request.execute().await
             };
             if let Err(error) = result {
                 tracing::warn!(%error, %address, "cannot change FRR's loopback address");
@@ -130,7 +121,7 @@ impl PuntInterfaces {
     }
 
     async fn set_link_state(&self, index: u32, is_up: bool) -> io::Result<()> {
-        let link = LinkUnspec::new_with_index(index);
+        let link = LinkUnspec::new_with_ifindex(index);
         let link = if is_up { link.up() } else { link.down() };
         let request = self.netlink.link().set(link.build());
         request.execute().await.map_err(io::Error::other)

@@ -64,7 +64,7 @@ impl Capture {
         };
         // Discard samples left over from the previous capture.
         while capture.samples.next().is_some() {}
-        capture.lost.set(0, 0, 0)?;
+        capture.lost.set(0, &0, 0)?;
         Ok(capture)
     }
 
@@ -84,7 +84,7 @@ impl Capture {
         // An update is not atomic, so the filter is in place before the snap length enables it.
         for [a, b, c, d] in [[0; 4], snap_length.to_ne_bytes()] {
             settings[0] = [a, b, c, d, e, f, g, h];
-            self.settings.set(0, settings, 0)?;
+            self.settings.set(0, &settings, 0)?;
         }
         self.control.set_in_use(Feature::Capture, snap_length > 0);
         Ok(())

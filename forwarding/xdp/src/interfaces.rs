@@ -90,7 +90,7 @@ impl InterfaceTable {
         let (id, concentrator) = session.unwrap_or((0, MacAddr::ZERO));
         let mut entry = u64::from(id).to_be_bytes();
         entry[..6].copy_from_slice(&concentrator.0);
-        self.pppoe_sessions.set(interface.slot.into(), entry, 0)?;
+        self.pppoe_sessions.set(interface.slot.into(), &entry, 0)?;
         Ok(InterfaceSlot {
             is_pppoe: true,
             ..interface
@@ -104,7 +104,7 @@ impl InterfaceTable {
         marks: [QueueMark; 2],
     ) -> Result<(), LoadError> {
         self.queue_marks
-            .set(interface.slot.into(), marks.map(|it| it.0), 0)?;
+            .set(interface.slot.into(), &marks.map(|it| it.0), 0)?;
         if marks == [QueueMark::NONE; 2] {
             self.shaped_slots.remove(&interface.slot);
         } else {
@@ -156,7 +156,7 @@ impl InterfaceTable {
         is_trunk: bool,
     ) -> Result<(), LoadError> {
         match (is_trunk, self.trunks.get(&ifindex, 0).is_ok()) {
-            (true, false) => Ok(self.trunks.insert(ifindex, 1, 0)?),
+            (true, false) => Ok(self.trunks.insert(&ifindex, &1, 0)?),
             (false, true) => Ok(self.trunks.remove(&ifindex)?),
             (true, true) | (false, false) => Ok(()),
         }

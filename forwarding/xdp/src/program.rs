@@ -151,8 +151,7 @@ impl Program {
                 return Ok(());
             }
         };
-        let link = find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?
-            .attach_to_if_index(ifindex, mode)?;
+        let link = find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.attach(ifindex, mode)?;
         self.xdp_links.insert(ifindex, link);
         Ok(())
     }
@@ -172,7 +171,7 @@ impl Program {
         let must_go = !is_enabled || self.is_segmenter_broken();
         let program = find_program::<SchedClassifier>(&mut self.ebpf, SEGMENTER_PROGRAM)?;
         if let Some((_pair, link)) = self.segmenter.take_if(|_| must_go) {
-            self.segmenter_ifindex.set(0, 0, 0)?;
+            self.segmenter_ifindex.set(0, &0, 0)?;
             let _gone_with_its_device = program.detach(link);
         }
         if self.segmenter.is_none() {
@@ -181,7 +180,7 @@ impl Program {
         if is_enabled && self.segmenter.is_none() {
             let pair = Segmenter::create().map_err(LoadError::Segmenter)?;
             let link = tc::attach(program, pair.output_ifindex)?;
-            self.segmenter_ifindex.set(0, pair.input_ifindex, 0)?;
+            self.segmenter_ifindex.set(0, &pair.input_ifindex, 0)?;
             self.segmenter = Some((pair, link));
         }
         Ok(())
@@ -200,9 +199,10 @@ impl Program {
         if self.liveness.is_none() {
             self.liveness = Some(self.fill_liveness_array()?);
         }
-        tc::add_egress_filter(
+        tc::add_lasting_filter(
             find_program(&mut self.ebpf, FENCE_PROGRAM)?,
-            device,
+            tc::ifindex_of(device)?,
+            aya::programs::TcAttachType::Egress,
             priority,
         )
     }
@@ -258,7 +258,9 @@ impl Program {
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
-        Ok(self.xsk_redirects.insert(xsk_redirect_key(slot), row, 0)?)
+        Ok(self
+            .xsk_redirects
+            .insert(&xsk_redirect_key(slot), &row, 0)?)
     }
 
     /// Stops redirecting an interface's frames to the `AF_XDP` sockets, undoing [`Program::redirect_to_xsk`].

@@ -156,9 +156,12 @@ fn tls_config_trusting_nodes(pair: &Pair) -> Result<rustls::ClientConfig> {
             pair, side,
         ))?)?;
     }
-    Ok(rustls::ClientConfig::builder()
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+    Ok(
+        rustls::ClientConfig::builder_with_provider(identity::crypto_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth(),
+    )
 }
 
 /// The WebSocket client under test, running on the witness's host.

@@ -78,9 +78,9 @@ pub(crate) fn encode(
         server_leases: RemainingTimes::from_timers(durable.server_lease_timers(), now.monotonic_ms),
         client_leases: RemainingTimes::from_timers(durable.client_lease_timers(), now.monotonic_ms),
     };
-    let mut bytes = postcard::to_extend(&(&*durable, timers), [MAGIC, &[FORMAT_VERSION]].concat())
-        .and_then(|bytes| durable.write_client_details(bytes))
-        .map_err(io::Error::other)?;
+    let mut bytes = [MAGIC, &[FORMAT_VERSION]].concat();
+    postcard::to_extend(&(&*durable, timers), &mut bytes).map_err(io::Error::other)?;
+    durable.write_client_details(&mut bytes)?;
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     Ok(bytes)
 }
@@ -106,14 +106,15 @@ pub(crate) fn decode(
                 "the checksum is wrong",
             )),
         }?;
-    let timers = match rest {
-        [] => SavedLeaseTimers {
+    let timers = if rest.is_empty() {
+        SavedLeaseTimers {
             unix_ms: now.unix_ms,
             ..SavedLeaseTimers::default()
-        },
-        _ => postcard::take_from_bytes(rest)
-            .and_then(|(timers, rest)| durable.read_client_details(rest).map(|()| timers))
-            .map_err(io::Error::other)?,
+        }
+    } else {
+        let (timers, rest) = postcard::take_from_bytes(rest).map_err(io::Error::other)?;
+        durable.read_client_details(rest)?;
+        timers
     };
     timers.restore(&mut durable, now, uptime);
     Ok(durable)

@@ -117,7 +117,7 @@ impl RemainingTimes {
     /// Writes the last field of a peer message as extension 1 (`types::extensions`), which older
     /// builds skip. postcard encodes the pair as a tag, a LEB128 length and the value.
     pub(crate) fn write_extension<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let value = postcard::to_extend(self, Vec::new()).map_err(serde::ser::Error::custom)?;
+        let value = postcard::to_vec(self).map_err(serde::ser::Error::custom)?;
         (1_u8, value).serialize(out)
     }
 

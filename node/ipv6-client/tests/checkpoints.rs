@@ -101,7 +101,7 @@ fn checkpoint_encoding_never_changes() {
     let pinned: Vec<_> = pinned
         .map(|it| u8::from_str_radix(it, 16).unwrap())
         .collect();
-    let encoded = postcard::to_stdvec(&line.known()).unwrap();
+    let encoded = postcard::to_vec(&line.known()).unwrap();
     assert_eq!(encoded, pinned, "{encoded:02x?}");
     assert_eq!(
         postcard::from_bytes::<Checkpoint>(&pinned).unwrap(),

@@ -139,6 +139,6 @@ fn the_stored_format_is_pinned() {
     ];
     let mut session = Line::connected().session();
     session.magic_number = 42;
-    assert_eq!(postcard::to_stdvec(&session).unwrap(), fields.concat());
+    assert_eq!(postcard::to_vec(&session).unwrap(), fields.concat());
     assert_eq!(postcard::from_bytes(&fields.concat()), Ok(session));
 }

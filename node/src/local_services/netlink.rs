@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{
-    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
+    AddressAttribute, AddressCacheInfo, AddressHeaderFlags, AddressMessage, AddressScope,
 };
 use rtnetlink::packet_route::route::{RouteAttribute, RouteMetric, RouteScope};
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
@@ -45,7 +45,7 @@ impl Netlink {
         let (socket, handle, _) =
             rtnetlink::new_connection().context("cannot open a netlink socket")?;
         let mut connection = JoinSet::new();
-        connection.spawn(socket);
+        connection.spawn(async { drop(socket.await) });
         Ok(Self {
             handle,
             _connection: connection,
@@ -68,7 +68,9 @@ impl Netlink {
         }
         let ends = [if_nametoindex(linux)?, if_nametoindex(data_plane)?];
         for index in ends {
-            let link = LinkUnspec::new_with_index(index).mtu(veth.mtu.into()).up();
+            let link = LinkUnspec::new_with_ifindex(index)
+                .mtu(veth.mtu.into())
+                .up();
             let request = self.handle.link().set(link.build()).execute();
             request.await.context("cannot set the device up")?;
         }
@@ -77,7 +79,7 @@ impl Netlink {
     }
 
     pub(super) async fn set_loopback_up(&self) -> Result<()> {
-        let link = LinkUnspec::new_with_index(if_nametoindex("lo")?).up();
+        let link = LinkUnspec::new_with_ifindex(if_nametoindex("lo")?).up();
         let request = self.handle.link().set(link.build()).execute();
         request.await.context("cannot set the loopback device up")
     }
@@ -87,13 +89,13 @@ impl Netlink {
         let Ok(index) = if_nametoindex(name) else {
             return Ok(());
         };
-        let deleted = self.handle.link().del(index).execute().await;
+        let deleted = self.handle.link().del_ifindex(index).execute().await;
         deleted.with_context(|| format!("cannot delete {name}"))
     }
 
     async fn set_addresses(&self, index: u32, veth: &Veth<'_>) -> Result<()> {
         let addresses = self.handle.address();
-        let request = addresses.get().set_link_index_filter(index);
+        let request = addresses.dump().match_ifindex(index);
         let present: Vec<_> = request.execute().try_collect().await?;
         let mut missing = veth.addresses.clone();
         for message in present {
@@ -105,13 +107,13 @@ impl Netlink {
             }
         }
         for net in missing {
-            let mut request = addresses.add(index, net.addr(), net.prefix_len());
+            let mut request = addresses.add_ip(index, net.addr(), net.prefix_len());
             let message = request.message_mut();
-            message.header.flags = AddressHeaderFlags::Nodad;
+            message.header.flags = AddressHeaderFlags::NoDad;
             if veth.is_noarp_and_link_scoped && net.addr().is_ipv4() {
                 message.header.scope = AddressScope::Link;
             } else if veth.is_noarp_and_link_scoped {
-                let mut deprecated = CacheInfo::default();
+                let mut deprecated = AddressCacheInfo::default();
                 deprecated.ifa_valid = u32::MAX;
                 let attribute = AddressAttribute::CacheInfo(deprecated);
                 message.attributes.push(attribute);
@@ -131,11 +133,11 @@ impl Netlink {
         replace: bool,
     ) -> Result<()> {
         let mut route = match source {
-            IpNet::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
+            IpNet::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new_static()
                 .scope(RouteScope::Link)
                 .table_id(ROUTING_TABLE_ID)
                 .build(),
-            IpNet::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
+            IpNet::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new_static()
                 .table_id(ROUTING_TABLE_ID)
                 .build(),
         };
@@ -143,12 +145,15 @@ impl Netlink {
             RouteAttribute::Oif(index),
             RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu.into())]),
         ]);
-        let request = self.handle.route().add(route);
-        let request = if replace { request.replace() } else { request };
+        let routes = self.handle.route();
+        let request = if replace {
+            routes.replace(route)
+        } else {
+            routes.add(route)
+        };
         ignore_already_exists(request.execute().await)
             .with_context(|| format!("cannot add a route to table {ROUTING_TABLE_ID}"))?;
-        let mut request = self.handle.rule().add();
-        *request.message_mut() = source_rule(source);
+        let request = self.handle.rule().add(source_rule(source));
         ignore_already_exists(request.execute().await)
             .with_context(|| format!("cannot add a routing rule for {source}"))
     }

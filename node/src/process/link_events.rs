@@ -3,7 +3,6 @@
 use std::io;
 
 use nix::libc;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, Subsystem, watch};
@@ -30,10 +29,10 @@ impl LinkWatcher {
         clock: Clock,
         subsystem: &mut Subsystem,
     ) -> io::Result<watch::Receiver<()>> {
-        let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
-        socket.socket_mut().bind_auto()?;
+        let socket = TokioSocket::new(libc::NETLINK_ROUTE)?;
+        socket.socket_ref().bind_auto()?;
         for group in NETLINK_GROUPS {
-            socket.socket_mut().add_membership(group)?;
+            socket.socket_ref().add_membership(group)?;
         }
         let (changes, receiver) = watch::channel(());
         subsystem.spawn_actor("link-events", clock, Self { socket, changes });

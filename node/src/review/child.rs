@@ -3,6 +3,7 @@
 //! The child compiles a candidate before the node does, so a candidate that would exhaust the memory ends only the child.
 //! Its memory returns to the system, and a review stops when its caller leaves.
 
+use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitCode, Stdio};
@@ -30,8 +31,10 @@ pub(crate) struct ReviewRequest<'a> {
 pub(crate) enum ReviewError {
     #[error("cannot run the review: {0}")]
     Process(#[from] io::Error),
-    #[error("cannot exchange the review with its process: {0}")]
-    Encoding(#[from] postcard::Error),
+    #[error("cannot encode the review: {0}")]
+    Encoding(#[from] postcard::SerializerError<Infallible, Infallible>),
+    #[error("cannot decode the review: {0}")]
+    Decoding(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     #[error(
         "the configuration needs more than {MAX_MEMORY_MIB} MiB of memory, or more than is free: use fewer rules \
          and services"
@@ -76,7 +79,7 @@ impl ReviewRequest<'_> {
             .kill_on_drop(true)
             .spawn()?;
         if let Some(mut input) = child.stdin.take() {
-            input.write_all(&postcard::to_stdvec(&self)?).await?;
+            input.write_all(&postcard::to_vec(&self)?).await?;
         }
         let output = child.wait_with_output().await?;
         // Rust aborts when an allocation fails, and the kernel kills a process when the machine's memory is used up.
@@ -135,7 +138,7 @@ fn answer() -> Result<(), ReviewError> {
         .into_iter()
         .map(EncodedProblem::from)
         .collect();
-    io::stdout().write_all(&postcard::to_stdvec(&(review.access_changes, problems))?)?;
+    io::stdout().write_all(&postcard::to_vec(&(review.access_changes, problems))?)?;
     Ok(io::stdout().flush()?)
 }
 

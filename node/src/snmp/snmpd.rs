@@ -110,8 +110,8 @@ pub(super) async fn create_namespace() -> io::Result<Namespace> {
     let namespace = Namespace::new("snmp-namespace").await?;
     let (socket, netlink, _) = namespace.run(rtnetlink::new_connection).await?;
     let mut connection = JoinSet::new();
-    connection.spawn(socket);
-    let loopback = LinkUnspec::new_with_index(LOOPBACK_IFINDEX).up().build();
+    connection.spawn(async { drop(socket.await) });
+    let loopback = LinkUnspec::new_with_ifindex(LOOPBACK_IFINDEX).up().build();
     netlink
         .link()
         .set(loopback)

@@ -29,9 +29,7 @@ impl TunnelsHandle {
     }
 
     fn encode_records(&self) -> Option<Bytes> {
-        postcard::to_stdvec(&*self.records.get())
-            .ok()
-            .map(Bytes::from)
+        postcard::to_vec(&*self.records.get()).ok().map(Bytes::from)
     }
 
     fn store_peer_records(&self, bytes: &[u8]) -> Option<()> {

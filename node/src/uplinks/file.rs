@@ -1,7 +1,7 @@
 //! Keeps the state of the uplinks in a file, so that a session and a delegated prefix survive a restart of both nodes.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -111,12 +111,13 @@ fn versions_of(records: &Records) -> Vec<(Giid, Version)> {
         .collect()
 }
 
-fn encode(records: &Records, now: Instant, unix_ms: u64) -> postcard::Result<Vec<u8>> {
+fn encode(records: &Records, now: Instant, unix_ms: u64) -> io::Result<Vec<u8>> {
     let states: BTreeMap<_, _> = records
         .iter()
         .map(|(giid, it)| (giid, it.state_at(now)))
         .collect();
-    let mut bytes = postcard::to_extend(&(unix_ms, states), [MAGIC, &[FORMAT_VERSION]].concat())?;
+    let mut bytes = [MAGIC, &[FORMAT_VERSION]].concat();
+    postcard::to_extend(&(unix_ms, states), &mut bytes).map_err(io::Error::other)?;
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     Ok(bytes)
 }

@@ -34,7 +34,7 @@ impl UplinksHandle {
         for record in records.values_mut() {
             record.state = record.state_at(now);
         }
-        postcard::to_stdvec(&records).ok().map(Bytes::from)
+        postcard::to_vec(&records).ok().map(Bytes::from)
     }
 
     async fn merge_encoded_records(&self, bytes: &[u8]) -> Option<()> {

@@ -145,8 +145,8 @@ impl Links {
                 .mtu(mtu)
                 .setns_by_fd(node_namespace.as_raw_fd());
             let veth = LinkVeth::new(ours, theirs)
-                .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())))
-                .index(pair.namespace_ifindex)
+                .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer.build())]))
+                .ifindex(pair.namespace_ifindex)
                 .address(MacAddr::PUNT_INTERFACE.0.to_vec())
                 .arp(false);
             self.inside.add(theirs, veth.build()).await?;

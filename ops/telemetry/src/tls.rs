@@ -28,6 +28,10 @@ pub async fn tls_connector(
 ) -> Result<TlsConnector, String> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(read_certificates(ca_file).await?);
+    #[expect(
+        deprecated,
+        reason = "Tandem uses ring; see `identity::crypto_provider`"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

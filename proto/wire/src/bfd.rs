@@ -191,8 +191,8 @@ pub fn encode(control: &ControlPacket) -> [u8; PACKET_LEN] {
     let (head, rest) = message.split_at_mut(4);
     let first = VERSION << 5 | control.diagnostic.code();
     head.copy_from_slice(&[first, flags, control.detect_mult, 24]);
-    for (field, number) in rest.chunks_exact_mut(4).zip(numbers) {
-        field.copy_from_slice(&number.to_be_bytes());
+    for (field, number) in rest.as_chunks_mut().0.iter_mut().zip(numbers) {
+        *field = number.to_be_bytes();
     }
     message
 }

@@ -7,7 +7,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use types::{Fingerprint, MemberKind};
@@ -90,7 +89,7 @@ impl CertificateAuthority {
             .map_err(AuthorityError::InvalidKey)?;
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let chain = vec![certificate.der().clone()];
-        CertifiedKey::from_der(chain, private, &default_provider())
+        CertifiedKey::from_der(chain, private, &crate::crypto_provider())
             .map_err(|_| AuthorityError::KeyMismatch(certificate.fingerprint()))?;
         Ok(Self {
             issuer: Issuer::new(issuer_params(&cluster), key),

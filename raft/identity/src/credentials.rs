@@ -8,7 +8,6 @@ use std::sync::Arc;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::WebPkiClientVerifier;
@@ -71,7 +70,7 @@ impl Credentials {
         }
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
         let ders = chain.iter().map(|it| it.der().clone()).collect();
-        let certified = CertifiedKey::from_der(ders, key, &default_provider())
+        let certified = CertifiedKey::from_der(ders, key, &crate::crypto_provider())
             .map_err(CredentialsError::UnusableKeyPair)?;
         let leaf = chain.into_iter().next();
         let certificate = leaf.ok_or(CredentialsError::NoCertificate("this member"))?;
@@ -105,7 +104,7 @@ impl Credentials {
         let unusable = CredentialsError::UnusableKeyPair;
         let refused =
             |error: &dyn std::fmt::Display| CredentialsError::InvalidCa(error.to_string());
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let shown = Arc::new(CertChainResolver::new(
             Arc::clone(&chain),
             ca_key_proof.clone(),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
@@ -23,7 +22,7 @@ use crate::token::Token;
 pub fn join_client_config(
     token: &Token,
 ) -> Result<(Arc<ClientConfig>, ServerName<'static>), Error> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crate::crypto_provider());
     let verifier = PinnedCaVerifier {
         fingerprint: token.authority,
         provider: Arc::clone(&provider),

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -54,7 +53,7 @@ impl CaKeyProof {
             .ok()?;
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
         let chain = vec![certificate.der().clone()];
-        let certified = CertifiedKey::from_der(chain, key.into(), &default_provider());
+        let certified = CertifiedKey::from_der(chain, key.into(), &crate::crypto_provider());
         certified.ok().map(Self)
     }
 }

@@ -114,7 +114,7 @@ impl Token {
     /// Encodes the token as text for the operator. The text is secret until the token has been used.
     pub fn to_text(&self) -> Result<String, TokenError> {
         self.clone_if_address_count_valid()?;
-        let mut bytes = postcard::to_allocvec(self)
+        let mut bytes = postcard::to_vec(self)
             .map_err(|_| TokenError::InvalidContent("it cannot be encoded"))?;
         let checksum = fingerprint(&bytes);
         bytes.extend(checksum.0.iter().take(CHECKSUM_BYTES));

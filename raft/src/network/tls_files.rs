@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::{Certificate, root_store};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -36,7 +35,7 @@ pub(crate) fn check_tls_files(files: &TlsFiles, member_name: &Name) -> Result<()
     let key = PrivateKeyDer::from_pem_slice(&text)
         .map_err(|_| damaged_file_error(&files.key, "there is no private key in it", own()))?;
     let ders: Vec<_> = chain.iter().map(|one| one.der().clone()).collect();
-    CertifiedKey::from_der(ders, key, &default_provider()).map_err(|error| {
+    CertifiedKey::from_der(ders, key, &identity::crypto_provider()).map_err(|error| {
         damaged_file_error(&files.key, &format!("its key is unusable: {error}"), own())
     })?;
     let roots = root_store(&authorities)
@@ -79,7 +78,7 @@ fn is_signed_by(chain: &[Certificate], roots: Arc<RootCertStore>) -> bool {
     let Some((own, intermediates)) = chain.split_first() else {
         return false;
     };
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(identity::crypto_provider());
     let Ok(verifier) = WebPkiClientVerifier::builder_with_provider(roots, provider).build() else {
         return false;
     };

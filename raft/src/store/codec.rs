@@ -9,7 +9,9 @@ const FORMAT_VERSION: u8 = 1;
 
 /// Encodes `value` as the version byte followed by postcard.
 pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    postcard::to_extend(value, vec![FORMAT_VERSION]).map_err(io::Error::other)
+    let mut bytes = vec![FORMAT_VERSION];
+    postcard::to_extend(value, &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
 }
 
 /// Decodes the output of [`encode`]. Fails on an unknown version.

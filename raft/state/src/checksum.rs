@@ -3,6 +3,7 @@
 //! It is the sum of per-record hashes, so it is incremental and independent of order. It detects
 //! accidents, not attacks; peers are authenticated elsewhere.
 
+use core::convert::Infallible;
 use core::fmt;
 use core::ops::{AddAssign, SubAssign};
 
@@ -102,13 +103,15 @@ impl Hasher {
 
 impl postcard::ser_flavors::Flavor for Hasher {
     type Output = Checksum;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.write_u8(byte);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<Checksum> {
+    fn finalize(self) -> Result<Checksum, Infallible> {
         Ok(self.finish())
     }
 }

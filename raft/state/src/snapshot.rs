@@ -3,6 +3,8 @@
 //! Postcard encodes by position, so a released layout never changes. A new field is marked `#[serde(skip)]`
 //! and travels as an extension.
 
+use core::convert::Infallible;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::extensions::Extensions;
@@ -21,9 +23,12 @@ pub enum SnapshotError {
         /// The newest format version of this build.
         supported: u8,
     },
-    /// The postcard content is corrupt, or could not be encoded.
+    /// The postcard content is corrupt.
     #[error("the content cannot be decoded")]
-    Damaged(#[source] postcard::Error),
+    Damaged(#[source] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
+    /// The value has no postcard encoding.
+    #[error("the content cannot be encoded")]
+    Unencodable(#[source] postcard::SerializerError<Infallible, Infallible>),
     /// The input decodes, but violates an invariant of the type.
     #[error("the content is inconsistent: {0}")]
     Inconsistent(&'static str),
@@ -60,8 +65,8 @@ pub trait VersionedEncoding: Serialize + DeserializeOwned {
 
     /// Encodes the version byte, the value and then its extensions.
     fn encode(&self) -> Result<Vec<u8>, SnapshotError> {
-        let mut bytes = postcard::to_extend(self, vec![self.format_version()])
-            .map_err(SnapshotError::Damaged)?;
+        let mut bytes = vec![self.format_version()];
+        postcard::to_extend(self, &mut bytes).map_err(SnapshotError::Unencodable)?;
         self.write_extensions(&mut bytes);
         Ok(bytes)
     }

@@ -21,7 +21,7 @@ proptest! {
         for (packed, change) in packed.iter().zip(&changes) {
             prop_assert_eq!((packed.id(), packed.epoch_and_version()), (change.id(), change.epoch_and_version()));
         }
-        let bytes = postcard::to_stdvec(&packed).unwrap();
+        let bytes = postcard::to_vec(&packed).unwrap();
         let read: PackedChanges = postcard::from_bytes(&bytes).unwrap();
         prop_assert_eq!(unpack_all(&read), Some(changes));
     }
@@ -34,7 +34,7 @@ proptest! {
         value: u8,
     ) {
         let packed: PackedChanges = changes.iter().collect();
-        let mut bytes = postcard::to_stdvec(&packed).unwrap();
+        let mut bytes = postcard::to_vec(&packed).unwrap();
         let place = place.index(bytes.len());
         bytes[place] = value;
         if let Ok(read) = postcard::from_bytes::<PackedChanges>(&bytes) {
@@ -82,7 +82,7 @@ fn packed_ipv4_session_takes_at_most_80_bytes() {
         peering: None,
     };
     let packed: PackedChanges = [SessionChange::Put(record)].into_iter().collect();
-    let bytes = postcard::to_stdvec(&packed).unwrap();
+    let bytes = postcard::to_vec(&packed).unwrap();
     assert!(bytes.len() <= 80, "{} bytes", bytes.len());
 }
 

@@ -91,7 +91,7 @@ pub(crate) struct SnapshotMetadata {
 
 /// Encodes the version byte followed by `value` in postcard.
 pub(crate) fn encode_payload(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![PAYLOAD_VERSION]).unwrap()
+    postcard::to_vec(&(PAYLOAD_VERSION, value)).unwrap()
 }
 
 /// Decodes a payload in the format of [`encode_payload`].

@@ -53,7 +53,7 @@ impl RateLimit {
         };
         let bucket = bucket.and_then(|it| self.full_at_ns.get(it));
         let order = Ordering::Relaxed;
-        bucket.is_some_and(|it| it.fetch_update(order, order, take).is_ok())
+        bucket.is_some_and(|it| it.try_update(order, order, take).is_ok())
     }
 }
 

@@ -160,7 +160,8 @@ impl Recirculator {
         let program = ebpf.program_mut("carousel").context("no such program")?;
         let program: &mut Xdp = program.try_into()?;
         program.load()?;
-        sink.run(|| program.attach(device, XdpMode::Driver))??;
+        let device = std::ffi::CString::new(device)?;
+        sink.run(|| program.attach(&device, XdpMode::Driver))??;
         let mut carousel = Self {
             parameters,
             counters,
@@ -220,6 +221,6 @@ impl Recirculator {
             .get_mut(..bytes.len())
             .context("the generator parameters have an unexpected size")?;
         first.copy_from_slice(bytes);
-        Ok(self.parameters.set(0, parameters, 0)?)
+        Ok(self.parameters.set(0, &parameters, 0)?)
     }
 }

@@ -139,7 +139,6 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::float_cmp, reason = "whole milliseconds are exact")]
     fn percentiles_are_computed_from_sorted_latencies() {
         let latencies = (1..=200).rev().map(Duration::from_millis).collect();
         let latency = summarize_latencies(latencies, Duration::from_secs(2)).unwrap();

@@ -140,7 +140,7 @@ pub(super) fn apply_changes(changes: &[NetChange<'_>]) -> Result<(), ChangeError
         // Cancel safe: once either future completes, the other is no longer needed.
         tokio::select! {
             outcome = work => outcome,
-            () = connection => Err(ChangeError::Closed),
+            _ = connection => Err(ChangeError::Closed),
         }
     })
 }
@@ -150,7 +150,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         execute_request(change, handle.link().set(message.build()).execute())
     };
     let add = |message| execute_request(change, handle.link().add(message).execute());
-    let link = |device: &str| device_index(device).map(LinkUnspec::new_with_index);
+    let link = |device: &str| device_index(device).map(LinkUnspec::new_with_ifindex);
     match change {
         NetChange::Up(device) => set(link(device)?.up()).await,
         NetChange::Down(device) => set(link(device)?.down()).await,
@@ -158,7 +158,11 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         NetChange::Mtu(device, mtu) => set(link(device)?.mtu(*mtu)).await,
         NetChange::DisableArp(device) => set(link(device)?.arp(false)).await,
         NetChange::Delete(device) => {
-            execute_request(change, handle.link().del(device_index(device)?).execute()).await
+            execute_request(
+                change,
+                handle.link().del_ifindex(device_index(device)?).execute(),
+            )
+            .await
         }
         NetChange::JoinBridge {
             device,
@@ -166,7 +170,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
             unknown_unicast,
         } => {
             let port = device_index(device)?;
-            set(LinkUnspec::new_with_index(port).controller(device_index(bridge)?)).await?;
+            set(LinkUnspec::new_with_ifindex(port).controller(device_index(bridge)?)).await?;
             let flood = *unknown_unicast == UnknownUnicastPolicy::Flood;
             let message = LinkBridgePort::new(port).flood(flood).mcast_flood(true);
             execute_request(change, handle.link().set_port(message.build()).execute()).await
@@ -178,7 +182,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         NetChange::LeaveBridge(device) => set(link(device)?.nocontroller()).await,
         NetChange::Address(device, address) => {
             let (addr, length) = (address.addr(), address.prefix_len());
-            let request = handle.address().add(device_index(device)?, addr, length);
+            let request = handle.address().add_ip(device_index(device)?, addr, length);
             execute_request(change, request.execute()).await
         }
         NetChange::Route { to, via } => add_route(handle, change, *to, *via).await,
@@ -186,7 +190,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         NetChange::AddBridge(name) => {
             // Without a querier, snooping would expire multicast groups, including VRRP's.
             let quiet = InfoData::Bridge(vec![InfoBridge::MulticastSnooping(false)]);
-            add(LinkBridge::new(name).set_info_data(quiet).build()).await
+            add(LinkBridge::new(*name).up().set_info_data(quiet).build()).await
         }
         NetChange::Veth {
             local,
@@ -195,7 +199,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         } => {
             let peer = with_veth_end(LinkMessageBuilder::<LinkUnspec>::new(), there)
                 .setns_by_fd(namespace.as_raw_fd());
-            let pair = InfoData::Veth(InfoVeth::Peer(peer.build()));
+            let pair = InfoData::Veth(vec![InfoVeth::Peer(peer.build())]);
             let near = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(
                 rtnetlink::packet_route::link::InfoKind::Veth,
             );
@@ -207,7 +211,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
 fn with_veth_end<T>(message: LinkMessageBuilder<T>, end: &VethEnd<'_>) -> LinkMessageBuilder<T> {
     let named = message.name(end.device);
     let numbered = match end.index {
-        Some(index) => named.index(index),
+        Some(index) => named.ifindex(index),
         None => named,
     };
     match end.mac {
@@ -223,11 +227,11 @@ async fn add_route(
     via: IpAddr,
 ) -> Result<(), ChangeError> {
     let message = match (to, via) {
-        (IpNet::V4(to), IpAddr::V4(via)) => RouteMessageBuilder::<Ipv4Addr>::new()
+        (IpNet::V4(to), IpAddr::V4(via)) => RouteMessageBuilder::<Ipv4Addr>::new_static()
             .destination_prefix(to.network(), to.prefix_len())
             .gateway(via)
             .build(),
-        (IpNet::V6(to), IpAddr::V6(via)) => RouteMessageBuilder::<std::net::Ipv6Addr>::new()
+        (IpNet::V6(to), IpAddr::V6(via)) => RouteMessageBuilder::<std::net::Ipv6Addr>::new_static()
             .destination_prefix(to.network(), to.prefix_len())
             .gateway(via)
             .build(),
@@ -244,12 +248,12 @@ async fn add_device_route(
     device: &str,
     to: Ipv4Addr,
 ) -> Result<(), ChangeError> {
-    let message = RouteMessageBuilder::<Ipv4Addr>::new()
+    let message = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(to, 32)
         .output_interface(device_index(device)?)
         .scope(RouteScope::Link)
         .build();
-    execute_request(change, handle.route().add(message).replace().execute()).await
+    execute_request(change, handle.route().replace(message).execute()).await
 }
 
 async fn execute_request(

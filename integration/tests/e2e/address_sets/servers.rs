@@ -34,7 +34,7 @@ impl MockServers {
         let identity = rcgen::generate_simple_self_signed(["lists.example".to_owned()])?;
         std::fs::write(ca_file, identity.cert.pem())?;
         let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(identity::crypto_provider());
         let tls = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

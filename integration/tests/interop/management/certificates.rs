@@ -161,7 +161,8 @@ impl WebSocketSession {
         for certificate in Certificate::all_from_pem(&std::fs::read(trusted)?)? {
             roots.add(certificate.der().clone())?;
         }
-        let tls = rustls::ClientConfig::builder()
+        let tls = rustls::ClientConfig::builder_with_provider(identity::crypto_provider().into())
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         let client = client::Client::new(

@@ -388,9 +388,8 @@ fn lease_routes_and_mtu_are_replicated_and_saved_and_older_versions_can_skip_the
         table
     });
     a.set_client_lease(wan, &lease, now);
-    let sent =
-        postcard::to_extend(&a.next_update(Vec::new(), now.monotonic_ms), Vec::new()).unwrap();
-    let extension = postcard::to_extend(&BTreeMap::from([(wan, &lease.details)]), Vec::new());
+    let sent = postcard::to_vec(&a.next_update(Vec::new(), now.monotonic_ms)).unwrap();
+    let extension = postcard::to_vec(&BTreeMap::from([(wan, &lease.details)]));
     let without = &sent[..sent.len() - 2 - extension.unwrap().len()];
     for (bytes, details) in [
         (without, &LeaseDetails::default()),

@@ -69,14 +69,14 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
         };
         let (socket, netlink, _) = namespace.run(prepare).await?;
         let mut connection = JoinSet::new();
-        connection.spawn(socket);
+        connection.spawn(async { drop(socket.await) });
         let add = netlink.link().add(LinkVeth::new("dns", "punt").build());
         add.execute().await.map_err(io::Error::other)?;
         let indexes = || Ok((if_nametoindex("dns")?, if_nametoindex("punt")?));
         let (inner, outer) = namespace.run(indexes).await?;
-        let end = |index| LinkUnspec::new_with_index(index).mtu(VETH_MTU).arp(false);
+        let end = |index| LinkUnspec::new_with_ifindex(index).mtu(VETH_MTU).arp(false);
         for device in [
-            LinkUnspec::new_with_index(LOOPBACK_IFINDEX),
+            LinkUnspec::new_with_ifindex(LOOPBACK_IFINDEX),
             end(inner).address(MacAddr::PUNT_INTERFACE.0.to_vec()),
             end(outer),
         ] {
@@ -107,14 +107,14 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
     ) -> io::Result<()> {
         for ip in addresses - &self.addresses {
             let prefix_len = IpNet::from(ip).prefix_len();
-            let add = self.netlink.address().add(self.ifindex, ip, prefix_len);
+            let add = self.netlink.address().add_ip(self.ifindex, ip, prefix_len);
             add.execute().await.map_err(io::Error::other)?;
             if self.addresses.iter().all(|it| it.is_ipv4() != ip.is_ipv4()) {
                 let default_route = match ip {
-                    IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
+                    IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new_static()
                         .output_interface(self.ifindex)
                         .build(),
-                    IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
+                    IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new_static()
                         .output_interface(self.ifindex)
                         .build(),
                 };

@@ -38,7 +38,7 @@ fn table_pair() -> [LeaseTable; 2] {
 
 /// Encodes and decodes `message` with postcard, which drops the sender's monotonic timers.
 fn round_trip<T: Serialize + serde::de::DeserializeOwned>(message: &T) -> T {
-    postcard::from_bytes(&postcard::to_extend(message, Vec::new()).unwrap()).unwrap()
+    postcard::from_bytes(&postcard::to_vec(message).unwrap()).unwrap()
 }
 
 fn exchange_update(tables: &mut [LeaseTable; 2], from: usize, now: [Now; 2]) {
@@ -400,7 +400,7 @@ fn lease_updates_are_compatible_with_releases_that_lack_the_timer_extension() {
     >(
         message: &T,
     ) -> T {
-        let bytes = postcard::to_extend(message, Vec::new()).unwrap();
+        let bytes = postcard::to_vec(message).unwrap();
         let (_, rest) = postcard::take_from_bytes::<Old>(&bytes).unwrap();
         assert!(
             types::extensions::Extensions::parse(rest)

@@ -1,6 +1,7 @@
 //! The DHCP client's lease on each interface.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::Giid;
@@ -51,7 +52,7 @@ impl ClientLeaseDetails {
 
 impl Serialize for ClientLeaseDetails {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let value = postcard::to_extend(&self.0, Vec::new()).map_err(serde::ser::Error::custom)?;
+        let value = postcard::to_vec(&self.0).map_err(serde::ser::Error::custom)?;
         (LEASE_DETAILS_EXTENSION_TAG, value).serialize(out)
     }
 }
@@ -69,16 +70,18 @@ impl<'de> Deserialize<'de> for ClientLeaseDetails {
 
 impl PersistentLeases {
     /// Appends the details of the clients' leases to the lease file `bytes`, if there is such a lease.
-    pub(crate) fn write_client_details(&self, bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
+    pub(crate) fn write_client_details(&self, bytes: &mut Vec<u8>) -> io::Result<()> {
         if self.client_leases.is_empty() {
-            return Ok(bytes);
+            return Ok(());
         }
         postcard::to_extend(&ClientLeaseDetails::of(&self.client_leases), bytes)
+            .map_err(io::Error::other)
     }
 
     /// Reads the details of the clients' leases from the `rest` of the lease file.
-    pub(crate) fn read_client_details(&mut self, rest: &[u8]) -> postcard::Result<()> {
-        postcard::from_bytes::<ClientLeaseDetails>(rest)?.restore(&mut self.client_leases);
+    pub(crate) fn read_client_details(&mut self, rest: &[u8]) -> io::Result<()> {
+        let details: ClientLeaseDetails = postcard::from_bytes(rest).map_err(io::Error::other)?;
+        details.restore(&mut self.client_leases);
         Ok(())
     }
 }

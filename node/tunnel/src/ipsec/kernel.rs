@@ -76,7 +76,9 @@ impl Backend {
         }
         let device = LinkXfrm::new(self.device(), LOOPBACK_IFINDEX, XFRM_INTERFACE_ID);
         match links.netlink().link().add(device.build()).execute().await {
-            Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -libc::EEXIST => {
+            Err(rtnetlink::Error::NetlinkError(error))
+                if error.to_io().kind() == io::ErrorKind::AlreadyExists =>
+            {
                 Ok(())
             }
             result => result.map_err(io::Error::other),
@@ -102,8 +104,8 @@ pub(super) async fn add_loopback_address(links: &Links, address: IpAddr) -> io::
     let request = links
         .netlink()
         .address()
-        .add(LOOPBACK_IFINDEX, address, length);
-    request.replace().execute().await.map_err(io::Error::other)
+        .replace_ip(LOOPBACK_IFINDEX, address, length);
+    request.execute().await.map_err(io::Error::other)
 }
 
 /// A `struct xfrm_usersa_info` and its algorithm, for an SA without addresses that no policy uses.

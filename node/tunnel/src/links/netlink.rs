@@ -59,7 +59,7 @@ impl Netlink {
     pub(super) fn open() -> io::Result<Self> {
         let (socket, handle, _) = rtnetlink::new_connection()?;
         let mut connection = JoinSet::new();
-        connection.spawn(socket);
+        connection.spawn(async { drop(socket.await) });
         Ok(Self {
             handle,
             _connection: connection,
@@ -67,7 +67,7 @@ impl Netlink {
     }
 
     pub(super) async fn find(&self, name: &str) -> io::Result<Option<Device>> {
-        let request = self.handle.link().get().match_name(name.to_owned());
+        let request = self.handle.link().dump().match_name(name.to_owned());
         let found = request.execute().try_collect::<Vec<_>>().await;
         let mut found = check(found, &[Errno::ENODEV], "read the device", name)?;
         Ok(found.pop().map(Device::from))
@@ -92,7 +92,12 @@ impl Netlink {
         let Some(device) = self.find(name).await? else {
             return Ok(());
         };
-        let deleted = self.handle.link().del(device.ifindex).execute().await;
+        let deleted = self
+            .handle
+            .link()
+            .del_ifindex(device.ifindex)
+            .execute()
+            .await;
         check(deleted, &[Errno::ENODEV], "delete the device", name)
     }
 
@@ -101,7 +106,7 @@ impl Netlink {
         if device.is_up && device.mtu == mtu {
             return Ok(());
         }
-        let link = LinkUnspec::new_with_index(device.ifindex).mtu(mtu).up();
+        let link = LinkUnspec::new_with_ifindex(device.ifindex).mtu(mtu).up();
         let set = self.handle.link().set(link.build()).execute().await;
         check(set, &[], "set up the device", name)
     }
@@ -111,7 +116,7 @@ impl Netlink {
         let has = |message: &AddressMessage, ip: &IpAddr| {
             message.attributes.contains(&AddressAttribute::Address(*ip))
         };
-        let request = self.handle.address().get().set_link_index_filter(ifindex);
+        let request = self.handle.address().dump().match_ifindex(ifindex);
         let present = request.execute().try_collect::<Vec<_>>().await;
         let present = check(present, &[], "list", "the addresses")?;
         // Adding comes first, because a device loses its IPv4 routes with its last address.
@@ -121,7 +126,7 @@ impl Netlink {
                 let added = self
                     .handle
                     .address()
-                    .add(ifindex, *ip, length)
+                    .add_ip(ifindex, *ip, length)
                     .execute()
                     .await;
                 check(
@@ -148,9 +153,8 @@ impl Netlink {
         ifindex: u32,
         metric: u32,
     ) -> io::Result<()> {
-        let route = RouteMessageBuilder::<IpAddr>::new()
+        let route = RouteMessageBuilder::<IpAddr>::new_static()
             .destination_prefix(any, 0)
-            .map_err(io::Error::other)?
             .output_interface(ifindex)
             .scope(RouteScope::Link)
             .priority(metric);
@@ -175,7 +179,7 @@ fn check<T: Default>(
 ) -> io::Result<T> {
     result.or_else(|error| {
         if let rtnetlink::Error::NetlinkError(message) = &error
-            && harmless.contains(&Errno::from_raw(message.raw_code().abs()))
+            && Errno::try_from(message.to_io()).is_ok_and(|it| harmless.contains(&it))
         {
             return Ok(T::default());
         }

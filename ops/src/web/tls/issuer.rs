@@ -240,9 +240,8 @@ mod tests {
         let roots =
             identity::root_store(&Certificate::all_from_pem(cluster.web_ca.as_bytes()).unwrap())
                 .unwrap();
-        let builder = rustls::ClientConfig::builder_with_provider(
-            rustls::crypto::ring::default_provider().into(),
-        );
+        let builder =
+            rustls::ClientConfig::builder_with_provider(identity::crypto_provider().into());
         let browser = Arc::new(
             builder
                 .with_safe_default_protocol_versions()

@@ -91,7 +91,7 @@ impl TestNode {
 fn is_accepted(anchor: &Certificate, leaf: &Certificate, address: IpAddr, day: u64) -> bool {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(anchor.der().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(identity::crypto_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
         .build()
         .unwrap();

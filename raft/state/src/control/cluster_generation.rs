@@ -214,7 +214,7 @@ mod tests {
                 &[0x82, 0x80, 0x80, 0x80, 0xb8, 0xa7, 0xac, 0x35, 0x01],
             ),
         ] {
-            let bytes = postcard::to_allocvec(&lineage).unwrap();
+            let bytes = postcard::to_vec(&lineage).unwrap();
             assert_eq!(bytes, written, "{lineage}");
             assert_eq!(postcard::from_bytes(&bytes), Ok(lineage));
         }

@@ -71,7 +71,9 @@ impl Connector {
         let file = home.join(format!("data/api-{}.crt", API_ADDRESS.ip()));
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(file).context("the node serves no API")?)?;
-        let tls = rustls::ClientConfig::builder().with_root_certificates(roots);
+        let tls = rustls::ClientConfig::builder_with_provider(identity::crypto_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
         Ok(Self(Arc::new(tls.with_no_client_auth()).into()))
     }
 
