@@ -11,7 +11,7 @@ pub fn string_field(object: &Value, name: &str) -> String {
 /// The array field `name` of `object`, or an empty slice if it is missing.
 pub fn array_field<'a>(object: &'a Value, name: &str) -> &'a [Value] {
     let list = object.get(name).and_then(Value::as_array);
-    list.map(Vec::as_slice).unwrap_or_default()
+    list.map_or_default(Vec::as_slice)
 }
 
 /// The integer field `name` of `object`, or 0 if it is missing.

@@ -42,10 +42,7 @@ pub(crate) async fn force_quorum_with_retry(cluster: &Cluster) -> ClusterGenerat
 
 pub(crate) fn config_text(cluster: &Cluster) -> String {
     let state = cluster.control.state();
-    state
-        .config()
-        .map(|config| config.text.clone())
-        .unwrap_or_default()
+    state.config().map_or_default(|config| config.text.clone())
 }
 
 /// Waits until both nodes are voters in the `expected` cluster generation and have equal state.

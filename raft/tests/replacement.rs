@@ -187,7 +187,7 @@ async fn any_member_can_be_replaced_under_either_leader() {
         let (mut rest, mut old): (Vec<_>, Vec<_>) = [a, b, w]
             .into_iter()
             .partition(|machine| machine.id != lost);
-        old.iter_mut().next().unwrap().stop().await;
+        old.first_mut().unwrap().stop().await;
         let at_leader = rest.iter().find(|machine| machine.id == leader).unwrap();
         let name = if lost == A {
             "a"

@@ -130,7 +130,7 @@ impl LinkChecks {
             .retain(|name, _| plan.devices.contains_key(name));
         for (name, networks) in &plan.devices {
             self.frame_tests.entry(name.clone()).or_default();
-            let kind = |id| networks.get(&id).map(|it| it.kind).unwrap_or_default();
+            let kind = |id| networks.get(&id).map_or_default(|it| it.kind);
             let networks = networks
                 .iter()
                 .map(|(id, it)| (*id, it.hosts_to_probe.as_slice()));

@@ -35,7 +35,7 @@ impl UnicastPeers {
             let known = before
                 .iter()
                 .find(|(known, _)| known.address == port.address);
-            (port, known.map(|(_, it)| it.clone()).unwrap_or_default())
+            (port, known.map_or_default(|(_, it)| it.clone()))
         }));
     }
 

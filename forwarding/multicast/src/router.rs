@@ -73,7 +73,7 @@ impl Router {
         for (link, settings) in &plan.links {
             if settings.is_proxy_upstream {
                 let known = self.upstreams.remove(link);
-                let reporter = known.map(|(_, it)| it).unwrap_or_default();
+                let reporter = known.map_or_default(|(_, it)| it);
                 self.upstreams.insert(*link, (settings.clone(), reporter));
                 continue;
             }

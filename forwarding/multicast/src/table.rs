@@ -60,9 +60,7 @@ impl Table {
             let known = self.routes.get(channel);
             let mut route = Route {
                 egress: joined.flatten().copied().collect(),
-                forwarded_packets: known
-                    .map(|it| Arc::clone(&it.forwarded_packets))
-                    .unwrap_or_default(),
+                forwarded_packets: known.map_or_default(|it| Arc::clone(&it.forwarded_packets)),
                 ..Route::default()
             };
             let family = Family::of(channel.group);

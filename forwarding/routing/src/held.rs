@@ -75,7 +75,7 @@ impl HeldRoutes {
         let (origin, stale) = (copy.origin(), self.stale.get(prefix));
         // OSPF computes a next hop from the LSAs of other routers, so it can come and go before its neighbour returns.
         let is_provisional = origin == Origin::Ospf && !copy.target().hops().is_empty();
-        let Some(open) = Some(copy).filter(|_| is_provisional).or(stale) else {
+        let Some(open) = is_provisional.then_some(copy).or(stale) else {
             return false;
         };
         let announced = announced.filter(|it| it.origin() == origin);

@@ -410,9 +410,7 @@ impl Policy {
             allows_source_nat: service.is_none_or(|it| it.allows_source_nat),
             service_routing: routing.unwrap_or(&ServiceRouting::Fib),
             timeouts: self.timeouts(flow.key.protocol, arrival.port),
-            mid_flow_tcp_handling: service
-                .map(|it| it.mid_flow_tcp_handling)
-                .unwrap_or_default(),
+            mid_flow_tcp_handling: service.map_or_default(|it| it.mid_flow_tcp_handling),
         })
     }
 

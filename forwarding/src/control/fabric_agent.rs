@@ -299,7 +299,7 @@ impl FabricThread {
         let peer_links = self.peer_sharing.as_ref();
         let peer_links =
             peer_links.filter(|(_, at)| now.saturating_since(*at) < PEER_KEEPALIVE_TIMEOUT);
-        let peer_links = peer_links.map(|it| it.0.clone()).unwrap_or_default();
+        let peer_links = peer_links.map_or_default(|it| it.0.clone());
         let is_shared = |id: &Giid| {
             let found = live.topology.by_giid(*id);
             found.is_some_and(|interface| interface.plan.shared)

@@ -79,8 +79,7 @@ impl InterfacesHandle<'_> {
                     af_xdp_fallback_reason,
                     fast_path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_fallback_reason: fast_path
-                        .map(|it| it.tc_fallback_reason(plan.giid))
-                        .unwrap_or_default(),
+                        .map_or_default(|it| it.tc_fallback_reason(plan.giid)),
                     traffic: self.traffic(plan.giid, counters),
                 }
             })

@@ -423,7 +423,7 @@ impl<'a> ForwardingDecider<'a> {
         let rule = self.matching_source_nat_rule(interface.plan.giid, key, delivery);
         let chosen = rule.map(|it| it.action.address);
         Ok(SessionPath {
-            port_mode: rule.map(|it| it.action.port_mode).unwrap_or_default(),
+            port_mode: rule.map_or_default(|it| it.action.port_mode),
             nat_rule_number: rule.map(|it| it.number),
             ..self.session_path_with_nat_source(interface, key, delivery, chosen)?
         })

@@ -155,7 +155,7 @@ fn status_of(settings: &QueueSettings, queue: Result<&Queue, &String>) -> QueueS
         direction: settings.direction,
         bits_per_second: settings.bits_per_second,
         qdisc: queue.ok().map(|it| it.discipline.as_str()),
-        counters: queue.map(|it| it.counters).unwrap_or_default(),
+        counters: queue.map_or_default(|it| it.counters),
         error: queue.err().cloned(),
     }
 }

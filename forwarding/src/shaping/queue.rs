@@ -99,7 +99,7 @@ impl Queue {
 
 fn root_counters(qdiscs: &[Qdisc], ifindex: u32) -> QdiscCounters {
     let root = qdiscs.iter().find(|it| it.ifindex == ifindex && it.is_root);
-    root.map(|it| it.counters).unwrap_or_default()
+    root.map_or_default(|it| it.counters)
 }
 
 /// The names of all queue devices in the kernel.

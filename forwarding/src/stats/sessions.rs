@@ -136,7 +136,7 @@ impl SessionStats {
     /// or refused.
     pub fn setup_times(&self, transport: Transport, is_opened: bool) -> DurationHistogram {
         let found = self.setup_histogram(transport, is_opened);
-        found.map(Histogram::get).unwrap_or_default()
+        found.map_or_default(Histogram::get)
     }
 
     /// The number of sessions modified in the given way.

@@ -59,7 +59,7 @@ impl NextHopTable {
         let Some([words @ .., check, _used]) = self.entry(slot) else {
             return;
         };
-        let raw = next_hop.map(encode_next_hop).unwrap_or_default();
+        let raw = next_hop.map_or_default(encode_next_hop);
         for (word, value) in words.iter().zip(raw.bytes().as_chunks().0) {
             word.store(u32::from_ne_bytes(*value), Ordering::Relaxed);
         }

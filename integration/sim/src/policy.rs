@@ -115,8 +115,8 @@ fn quorum_loss_policy_input(
     let named = |name: &str| vec![Name::from(name)];
     QuorumFacts {
         quorum,
-        links_up: on_link.map(|_| named("ha-0")).unwrap_or_default(),
-        adverts_on: on_lan.map(|_| named("lan")).unwrap_or_default(),
+        links_up: on_link.map_or_default(|_| named("ha-0")),
+        adverts_on: on_lan.map_or_default(|_| named("lan")),
         tie_breakers: vec![(
             TIE_BREAKER_HOST_ADDRESS,
             !site.cut_off_from_tie_breakers.contains(&local.id),

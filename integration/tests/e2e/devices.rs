@@ -224,7 +224,7 @@ fn wan_interface_json(pair: &Pair, side: Side) -> Result<String> {
     let interfaces = shown.get("interfaces").and_then(Value::as_array);
     let mut interfaces = interfaces.into_iter().flatten();
     let wan = interfaces.find(|one| one.get("name") == Some(&"wan".into()));
-    Ok(wan.map(Value::to_string).unwrap_or_default())
+    Ok(wan.map_or_default(Value::to_string))
 }
 
 /// The running configuration with the WAN device of `side` changed to `wan1`.

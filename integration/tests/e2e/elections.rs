@@ -35,7 +35,7 @@ fn no_acknowledged_commit_is_lost_over_three_leader_kills(_: &Sandbox) -> Result
     assert!(reads > Some(3), "nobody read: {stdout}");
 
     let kills = field("/cases/0/details/kills");
-    let kills = kills.as_array().map(Vec::as_slice).unwrap_or_default();
+    let kills = kills.as_array().map_or_default(Vec::as_slice);
     assert_eq!(kills.len(), 3, "{stdout}");
     for kill in kills {
         let ms = |name: &str| kill.get(name).and_then(Value::as_f64).unwrap_or_default();

@@ -56,6 +56,6 @@ fn show_rows(pair: &Pair, side: Side, view: &str, name: &str) -> Result<Vec<Valu
 fn text_at_pointer(object: &Value, pointer: &str) -> String {
     match object.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),
-        other => other.map(ToString::to_string).unwrap_or_default(),
+        other => other.map_or_default(ToString::to_string),
     }
 }

@@ -213,10 +213,7 @@ fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
     let report = wait_for_drill_report(pair, active)?;
     pair.network.restore(standby, &port)?;
     ensure!(report.get("outcome") == Some(&"failed".into()), "{report}");
-    Ok(report
-        .get("finding")
-        .map(Value::to_string)
-        .unwrap_or_default())
+    Ok(report.get("finding").map_or_default(Value::to_string))
 }
 
 fn failover_drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<()> {

@@ -128,7 +128,7 @@ impl Plan {
     /// The name of one of this node's interfaces.
     pub fn interface_name(&self, interface: Giid) -> String {
         let name = self.interface_names.get(&interface);
-        name.map(Name::to_string).unwrap_or_default()
+        name.map_or_default(Name::to_string)
     }
 
     /// All servers that the DNS forwarder asks: the upstream resolvers and those of domains.

@@ -178,7 +178,7 @@ impl LeaseTable {
                 // The time keeps generations ascending after the loss of a lease file.
                 generation: old.map_or(0, |it| it.generation + 1).max(now.unix_ms),
                 host: host.clone(),
-                grants: old.map(|it| it.grants).unwrap_or_default(),
+                grants: old.map_or_default(|it| it.grants),
                 is_retired: false,
                 is_declined: false,
             };

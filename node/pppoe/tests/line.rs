@@ -142,10 +142,7 @@ impl Line {
     }
 
     pub fn error(&self) -> String {
-        self.client
-            .last_error()
-            .map(ToString::to_string)
-            .unwrap_or_default()
+        self.client.last_error().map_or_default(ToString::to_string)
     }
 
     pub fn session(&self) -> Checkpoint {

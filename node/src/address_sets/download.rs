@@ -126,8 +126,8 @@ async fn send_get_request(
     let mut tasks = JoinSet::new();
     tasks.spawn(connection);
     let host = uri.host().unwrap_or_default();
-    let port = uri.port().map(|it| format!(":{it}")).unwrap_or_default();
-    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+    let port = uri.port().map_or_default(|it| format!(":{it}"));
+    let query = uri.query().map_or_default(|it| format!("?{it}"));
     let agent = concat!("tandem/", env!("CARGO_PKG_VERSION"));
     let request = Request::get(format!("{}{query}", uri.path()))
         .header(header::HOST, format!("{host}{port}"))

@@ -193,7 +193,7 @@ impl Fetcher {
             self.submit_fetched_addresses(key, empty).await?;
         }
         let (addresses, ttl) = answer?;
-        let old = old.map(|it| it.ranges).unwrap_or_default();
+        let old = old.map_or_default(|it| it.ranges);
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {
             self.submit_fetched_addresses(

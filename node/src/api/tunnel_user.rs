@@ -161,9 +161,7 @@ impl Site<'_> {
     fn validate(&self, candidate: &Candidate) -> Result<Router, String> {
         let valid = candidate.validate().map_err(|problems| {
             let first = problems.iter().find(|it| it.is_error());
-            first
-                .map(|it| format!("{}: {}", it.path, it.reason))
-                .unwrap_or_default()
+            first.map_or_default(|it| format!("{}: {}", it.path, it.reason))
         })?;
         let router = valid.router(self.router).cloned();
         router.ok_or_else(|| format!("the configuration has no router {}", self.router))

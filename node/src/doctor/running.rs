@@ -183,7 +183,7 @@ async fn run_show_as_json(socket: &Path, view: &str) -> anyhow::Result<Value> {
 
 fn json_array<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
     let list = object.get(key).and_then(Value::as_array);
-    list.map(|it| it.iter()).unwrap_or_default()
+    list.map_or_default(|it| it.iter())
 }
 
 fn json_string<'a>(object: &'a Value, key: &str) -> &'a str {

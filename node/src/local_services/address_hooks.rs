@@ -271,5 +271,5 @@ fn hook_environment(
 }
 
 fn text_or_empty(value: Option<impl ToString>) -> String {
-    value.map(|it| it.to_string()).unwrap_or_default()
+    value.map_or_default(|it| it.to_string())
 }

@@ -96,9 +96,7 @@ pub(super) fn path_preference(
     let policy = policy.map(|it| &it.path_policy);
     svr::PathPreference {
         peers: peers.to_vec(),
-        path_label_costs: policy
-            .map(|it| it.cost_by_path_label.clone())
-            .unwrap_or_default(),
+        path_label_costs: policy.map_or_default(|it| it.cost_by_path_label.clone()),
         sla: policy
             .and_then(|it| it.quality_limits)
             .map(|limits| svr::Sla {

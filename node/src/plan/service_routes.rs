@@ -134,9 +134,7 @@ impl<'a> ServiceResolver<'a> {
 
     /// The access rules that keep the networks which `service` does not share from using it.
     pub(super) fn denials_of_unshared_networks(&self, service: &Service) -> Vec<to::AccessRule> {
-        self.sharing(service)
-            .map(|it| it.denials())
-            .unwrap_or_default()
+        self.sharing(service).map_or_default(|it| it.denials())
     }
 
     fn sharing<'s>(&'s self, service: &'s Service) -> Option<super::shared_networks::Sharing<'s>> {

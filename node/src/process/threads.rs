@@ -245,9 +245,7 @@ fn stats_between(first: &ThreadSample, last: &ThreadSample) -> ThreadStats {
     for processor in &last.processors {
         let mut before = first.processors.iter();
         let before = before.find(|before| before.thread_name == processor.thread_name);
-        let before = before
-            .map(|before| before.cumulative_counters)
-            .unwrap_or_default();
+        let before = before.map_or_default(|before| before.cumulative_counters);
         let thread: &mut ThreadUsage = threads.entry(processor.thread_name.to_owned()).or_default();
         thread.queue_stats = Some(queue_stats_between(
             before,

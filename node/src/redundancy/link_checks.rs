@@ -103,7 +103,7 @@ impl Actor for LinkCheckPlanner {
             role.vrrp_handle.set_link_checks(LinkCheckPlan {
                 devices,
                 peer_reachable_hosts: peer.map(|it| fresh(&it.reached)),
-                peer_unanswered_hosts: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
+                peer_unanswered_hosts: peer.map_or_default(|it| fresh(&it.unanswered)),
             });
         }
     }

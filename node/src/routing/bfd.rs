@@ -348,7 +348,7 @@ impl BfdActor {
 
     fn publish(&self) {
         let (handle, table) = (&self.ctx.handle, self.table.as_ref());
-        let statuses = table.map(SessionTable::statuses).unwrap_or_default();
+        let statuses = table.map_or_default(SessionTable::statuses);
         handle.statuses.send_if_changed(statuses);
         let is_in_use = self.plan.has_bfd() || !self.punted_sessions.is_empty();
         let shared = table.filter(|_| is_in_use && self.follows_active_role());

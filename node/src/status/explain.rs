@@ -62,7 +62,7 @@ fn failure_consequence_rows(
         let consequences = predict_failures(&FailurePredictionInputs {
             interface_where_peer_still_replies,
             pair_facts: of_group.as_ref().unwrap_or(&pair),
-            session_count: Some(verdict.installed_session_table.sessions).filter(|_| !is_isolated),
+            session_count: (!is_isolated).then_some(verdict.installed_session_table.sessions),
             interfaces: &interfaces,
             timers: failover_timers(&status),
         });

@@ -46,9 +46,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
     let (device_name, configured) = node
         .and_then(|(_, node)| device_name_and_settings(node, giid))
         .unzip();
-    let addresses = configured
-        .map(|it| it.addresses.as_slice())
-        .unwrap_or_default();
+    let addresses = configured.map_or_default(|it| it.addresses.as_slice());
     let gateways = addresses.iter().filter_map(|it| it.gateway);
     Interface {
         device_interface: device_name.unwrap_or_default(),

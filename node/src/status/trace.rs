@@ -73,7 +73,7 @@ pub(crate) async fn trace_flow(
 }
 
 fn text_or_empty(value: Option<impl ToString>) -> String {
-    value.map(|it| it.to_string()).unwrap_or_default()
+    value.map_or_default(|it| it.to_string())
 }
 
 fn tenant_selection_text(trace: &Trace) -> String {

@@ -40,10 +40,7 @@ fn map_tunnels<T>(ctx: &NodeView, map: impl Fn(&Router, &valid::Tunnel) -> Optio
             .filter_map(|it| map(router, it))
             .collect()
     };
-    valid
-        .router(&ctx.identity.router)
-        .map(all)
-        .unwrap_or_default()
+    valid.router(&ctx.identity.router).map_or_default(all)
 }
 
 /// The state of each tunnel, without its public key.
@@ -57,7 +54,7 @@ fn describe_tunnel(ctx: &NodeView, router: &Router, tunnel: &valid::Tunnel) -> T
     let (records, readiness) = (ctx.tunnels.records(), ctx.tunnels.watch_readiness().get());
     let (record, readiness) = (records.get(&tunnel.giid), readiness.get(&tunnel.giid));
     let node_fault = readiness.and_then(|it| it.fault.clone());
-    let active_node = record.map(|it| it.active_node).unwrap_or_default();
+    let active_node = record.map_or_default(|it| it.active_node);
     let is_running =
         active_node == ActiveNode::Peer || active_node == ActiveNode::Local && node_fault.is_none();
     let records = || record.into_iter().flat_map(|it| &it.peers);

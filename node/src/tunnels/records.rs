@@ -44,7 +44,7 @@ impl Record {
     pub(super) fn configure(&mut self, tunnel: &Tunnel) {
         let mut old = std::mem::take(&mut self.peers);
         let mut add = |name: &Name, identity: String, host: Option<&TunnelHost>, is_site| {
-            let host = host.map(ToString::to_string).unwrap_or_default();
+            let host = host.map_or_default(ToString::to_string);
             let settings_checksum = crc32fast::hash(format!("{identity} {host}").as_bytes());
             let kept = old
                 .remove(name)
@@ -93,7 +93,7 @@ impl Record {
                 }
                 Some(DownReason::Connecting) => {}
                 Some(DownReason::Idle) if connects_on_demand => peer.failure = None,
-                Some(reason) => peer.failure = Some(reason).filter(|_| peer.is_site),
+                Some(reason) => peer.failure = peer.is_site.then_some(reason),
             }
             peer.status = Some(status.clone());
         }

@@ -191,7 +191,7 @@ impl Actor for WireGuardActor {
             is_ready: device.is_some() && self.fault.is_none(),
             implementation: device.map_or("", |_| self.backend.name()),
             fault: self.fault.clone(),
-            peers: device.map(|it| it.peers.status()).unwrap_or_default(),
+            peers: device.map_or_default(|it| it.peers.status()),
         };
         if previous.tunnel != self.desired.tunnel || *self.context.status.get() != status {
             self.context.status.send(status);

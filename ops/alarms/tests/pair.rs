@@ -163,7 +163,7 @@ proptest! {
         pair.run_for(5, last);
         let [a, b] = pair.views();
         prop_assert_eq!(&a, &b);
-        let holders = a.alarms.get(&test_alarm_key()).map(|it| it.reporting_nodes.clone()).unwrap_or_default();
+        let holders = a.alarms.get(&test_alarm_key()).map_or_default(|it| it.reporting_nodes.clone());
         prop_assert_eq!(["a", "b"].map(|name| holders.contains(name)), last);
     }
 }

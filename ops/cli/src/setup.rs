@@ -122,10 +122,8 @@ fn add_hook_command(program: &str) -> String {
 fn next_steps_text(file: &str, site: &SiteSettings) -> String {
     let (file, IpPair(a, b)) = (shell_quote(file), site.ha_addresses);
     let program = site.uplink.address_hook.as_deref();
-    let add_hook = program.map(add_hook_command).unwrap_or_default();
-    let install_hook = program
-        .map(|it| format!("\nInstall {it} on both nodes."))
-        .unwrap_or_default();
+    let add_hook = program.map_or_default(add_hook_command);
+    let install_hook = program.map_or_default(|it| format!("\nInstall {it} on both nodes."));
     format!("\
 Bring the LAN and WAN devices up without addresses. On the HA link, give node a {a} and node b {b}.{install_hook}
 On node a:

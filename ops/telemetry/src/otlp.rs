@@ -264,7 +264,7 @@ pub(crate) fn span_to_proto(span: Span) -> traces::Span {
     traces::Span {
         trace_id: span.trace.0.to_vec(),
         span_id: span.id.to_vec(),
-        parent_span_id: span.parent.map(Vec::from).unwrap_or_default(),
+        parent_span_id: span.parent.map_or_default(Vec::from),
         name: span.name,
         kind: if span.is_server_kind {
             traces::span::SpanKind::Server
@@ -299,8 +299,8 @@ fn log_record(record: EventRecord) -> logs::LogRecord {
             value: Some(any_value::Value::StringValue(record.body)),
         }),
         attributes: to_key_values(record.attributes),
-        trace_id: record.trace.map(|it| it.0.to_vec()).unwrap_or_default(),
-        span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
+        trace_id: record.trace.map_or_default(|it| it.0.to_vec()),
+        span_id: root.map_or_default(|it| it.id.to_vec()),
         ..Default::default()
     }
 }

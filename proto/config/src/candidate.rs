@@ -305,7 +305,7 @@ impl Block {
             return core::slice::from_ref(key).iter();
         }
         let values = self.values.iter().find(|it| core::ptr::eq(it.leaf, leaf));
-        values.map(|it| it.words.iter()).unwrap_or_default()
+        values.map_or_default(|it| it.words.iter())
     }
 
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {

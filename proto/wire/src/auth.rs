@@ -61,7 +61,7 @@ impl SharedHmacKey {
         let label = ["derived for ", purpose].concat();
         let key = keys.current.as_ref();
         let signed = key.map(|key| hmac::sign(key, label.as_bytes()));
-        signed.map(|tag| tag.as_ref().to_vec()).unwrap_or_default()
+        signed.map_or_default(|tag| tag.as_ref().to_vec())
     }
 
     /// Installs `key` as the current key. The previous key stays in use until a message signed with `key` arrives.

@@ -199,7 +199,7 @@ impl SnapshotBuffers {
         let mut slot = self.partial_snapshot_of(group).lock();
         PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
             .map_err(|_| invalid_request_error("the snapshot is not complete"))?;
-        let data = slot.take().map(|partial| partial.data).unwrap_or_default();
+        let data = slot.take().map_or_default(|partial| partial.data);
         let is_wrong = |sum| sum != checksum::payload_checksum(&data);
         if key.content_checksum.is_some_and(is_wrong) {
             return Err(invalid_request_error("the snapshot was damaged"));

@@ -97,7 +97,7 @@ impl TrafficScan {
 
     pub(super) fn take_counter_snapshot(&mut self, index: u32) -> CounterSnapshot {
         let snapshot = self.snapshots.get_mut(index);
-        snapshot.map(core::mem::take).unwrap_or_default()
+        snapshot.map_or_default(core::mem::take)
     }
 
     /// Stores `snapshot` for slot `index`, which must not have a snapshot yet.

@@ -85,7 +85,7 @@ impl MtuProber {
     pub(super) fn next_deadline(&self) -> Instant {
         self.search.as_ref().map_or(self.next_check_at, |it| {
             let is_answered = it.sizes.last() <= Some(&it.longest_answered);
-            let wait = Some(self.round_timeout).filter(|_| !is_answered);
+            let wait = (!is_answered).then_some(self.round_timeout);
             it.round_started_at + wait.unwrap_or_default()
         })
     }

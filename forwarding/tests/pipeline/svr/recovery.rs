@@ -461,11 +461,11 @@ fn download_recovers_when_the_hub_restarts_during_a_path_move() {
         if !is_spare {
             world.drop_filter = Box::new(|it| !it.is_on_spare_path);
             world.run_for_ms(400);
-            assert!(
+            assert_eq!(
                 world
                     .send_from_client(client_segment(40_000, ACK, b"by the spare"))
-                    .len()
-                    == 1
+                    .len(),
+                1
             );
             world.drop_filter = Box::new(|_| false);
             world.run_for_ms(4_000);

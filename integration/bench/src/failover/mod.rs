@@ -201,11 +201,7 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
         let setting = |mode| {
             format!("config authority router pair redundancy-group pair forward-flooded {mode}\n")
         };
-        let more = args
-            .forward_flooded
-            .as_ref()
-            .map(setting)
-            .unwrap_or_default();
+        let more = args.forward_flooded.as_ref().map_or_default(setting);
         let network = PairNetwork::build_with_unknown_unicast(args.unknown_unicast())?;
         let mut pair = start_tandem(network, sandbox, options, &more, clock)?;
         for outcome in &mut outcomes {

@@ -117,11 +117,8 @@ pub(super) fn run_round(
             after: view.installed_session_count,
         },
         phases_ms: timeline
-            .map(|timeline| TakeoverPhases::relative_to_failure(failed_at, timeline))
-            .unwrap_or_default(),
-        cause: timeline
-            .map(|timeline| timeline.cause.clone())
-            .unwrap_or_default(),
+            .map_or_default(|timeline| TakeoverPhases::relative_to_failure(failed_at, timeline)),
+        cause: timeline.map_or_default(|timeline| timeline.cause.clone()),
         return_ms: None,
     })
 }

@@ -158,11 +158,8 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         NetChange::Mtu(device, mtu) => set(link(device)?.mtu(*mtu)).await,
         NetChange::DisableArp(device) => set(link(device)?.arp(false)).await,
         NetChange::Delete(device) => {
-            execute_request(
-                change,
-                handle.link().del_ifindex(device_index(device)?).execute(),
-            )
-            .await
+            let request = handle.link().del_ifindex(device_index(device)?);
+            execute_request(change, request.execute()).await
         }
         NetChange::JoinBridge {
             device,

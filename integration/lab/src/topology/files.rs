@@ -193,10 +193,7 @@ pub(super) fn site_config(router: &str, sides: &[Side], options: SiteOptions) ->
         .iter()
         .map(|side| node_config(*side, options))
         .collect();
-    let timeouts = options
-        .udp_timeout
-        .map(udp_session_type_config)
-        .unwrap_or_default();
+    let timeouts = options.udp_timeout.map_or_default(udp_session_type_config);
     let router = format!("        router  {router}\n            name  {router}\n");
     let groups = options.group_layout.config_text(
         sides,

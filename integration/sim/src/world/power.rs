@@ -28,7 +28,7 @@ impl Simulation {
         let is_safe = self.all_members_vote() && self.is_log_durable_elsewhere(node);
         let since = self.replaceable_since.filter(|_| is_safe);
         let since = since.unwrap_or(self.now);
-        self.replaceable_since = Some(since).filter(|_| is_safe);
+        self.replaceable_since = is_safe.then_some(since);
         let have_met = !self.settings.topology.node_may_become_sole_voter()
             || self.now >= since + HELLO_EXCHANGE_TIME;
         if is_safe && have_met {

@@ -70,9 +70,7 @@ impl FailoverTarget {
             }
         };
         Self {
-            unreachable: standby
-                .map(|it| unreachable_networks(it, active))
-                .unwrap_or_default(),
+            unreachable: standby.map_or_default(|it| unreachable_networks(it, active)),
             name: name.to_owned(),
             can_forward,
             sessions_lost,

@@ -33,7 +33,7 @@ pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
             revision: record.revision.0,
             author: record.author.clone(),
             at_unix_ms: record.at_unix_ms,
-            comment: annotation.map(|it| it.comment.clone()).unwrap_or_default(),
+            comment: annotation.map_or_default(|it| it.comment.clone()),
             trial: trial.map(|(word, _)| word.to_owned()),
             confirm_by_unix_ms: trial.and_then(|(_, until)| until),
         }

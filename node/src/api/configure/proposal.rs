@@ -246,9 +246,7 @@ impl CommitProposal {
     /// The parsed configuration, or an empty one if the text is invalid.
     fn parsed_config(&self) -> Candidate {
         let validated = self.cache.validate(&self.config_text);
-        validated
-            .map(|it| it.parsed_tree.clone())
-            .unwrap_or_default()
+        validated.map_or_default(|it| it.parsed_tree.clone())
     }
 }
 

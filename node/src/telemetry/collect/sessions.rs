@@ -71,7 +71,7 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
         counts.iter().sum::<u64>()
     };
     for why in Ending::ALL {
-        let error = Some((ERROR_TYPE_KEY, why.as_str())).filter(|_| why != Ending::Finished);
+        let error = (why != Ending::Finished).then_some((ERROR_TYPE_KEY, why.as_str()));
         let closed = summed(&|it| it.ended_session_count(why));
         all.push(kinds::SESSIONS_CLOSED.measurement(error.as_slice(), closed));
     }

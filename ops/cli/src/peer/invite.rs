@@ -96,7 +96,7 @@ fn describe_branch(args: &InvitePeerArgs, former: Option<&Peer>) -> InvitedBranc
     };
     let mut tenants = sorted_set(args.tenants.iter().cloned());
     if tenants.is_empty() {
-        tenants = former.map(|it| it.tenants.clone()).unwrap_or_default();
+        tenants = former.map_or_default(|it| it.tenants.clone());
     }
     if tenants.is_empty() {
         tenants.push(SETUP_TENANT_NAME.into());

@@ -135,10 +135,7 @@ impl TestRouter {
             assert!(is_old || is_about_two_hubs, "{warning}");
         }
         self.notes = change.notes.join("\n");
-        Ok(change
-            .token_and_branch_key
-            .map(|it| it.0)
-            .unwrap_or_default())
+        Ok(change.token_and_branch_key.map_or_default(|it| it.0))
     }
 
     /// The configuration without the disabled service that the removal of the last peer leaves.

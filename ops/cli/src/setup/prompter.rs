@@ -30,7 +30,7 @@ impl Prompter<'_> {
         {
             return Ok(value);
         }
-        let hint = default.map(|it| format!(" [{it}]")).unwrap_or_default();
+        let hint = default.map_or_default(|it| format!(" [{it}]"));
         for _ in 0..MAX_PROMPT_ATTEMPTS {
             write!(self.output, "{question}{hint}: ")?;
             self.output.flush()?;

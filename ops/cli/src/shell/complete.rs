@@ -321,7 +321,7 @@ fn child_completions(path: &Path) -> Vec<Completion> {
 /// The keywords and configured names that are valid values of a firewall condition or set member.
 fn firewall_condition_values(kind: ConditionValueKind, tree: &Candidate) -> Vec<String> {
     let list = kind.referenced_config_list();
-    let mut all = list.map(|it| tree.entry_names(it)).unwrap_or_default();
+    let mut all = list.map_or_default(|it| tree.entry_names(it));
     all.extend(kind.keywords().into_iter().map(str::to_owned));
     if kind == ConditionValueKind::Addresses {
         let interfaces = tree.entry_names("network-interface");

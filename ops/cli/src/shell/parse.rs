@@ -186,9 +186,8 @@ impl<'a> ParsedLine<'a> {
 
     /// The subcommands, values and options that may follow, each with its help text.
     pub(super) fn completions(&self) -> Vec<(String, String)> {
-        let help = |text: Option<&clap::builder::StyledStr>| {
-            text.map(ToString::to_string).unwrap_or_default()
-        };
+        let help =
+            |text: Option<&clap::builder::StyledStr>| text.map_or_default(ToString::to_string);
         let values = |arg: &Arg| {
             let values = arg.get_possible_values().into_iter();
             let values = values.map(|it| {

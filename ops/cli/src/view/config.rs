@@ -12,7 +12,7 @@ impl View for ConfigReply {
     const IS_BODY_LOADABLE_CONFIG: bool = true;
 
     fn stderr_notes(&self) -> String {
-        let at = self.at_unix_ms.map(format_date).unwrap_or_default();
+        let at = self.at_unix_ms.map_or_default(format_date);
         let (revision, author) = (self.revision, &self.author);
         if let Some(name) = &self.candidate {
             return format!(

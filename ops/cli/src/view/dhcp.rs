@@ -79,7 +79,7 @@ fn clients_table(all: &[DhcpClient], rows: RowLimit) -> String {
         if super::dhcp_client::has_infinite_lease(it) {
             return "never".to_owned();
         }
-        it.expires_unix_ms.map(format_timestamp).unwrap_or_default()
+        it.expires_unix_ms.map_or_default(format_timestamp)
     };
     TableBuilder::new(all)
         .column("Client", |it| &it.interface)

@@ -83,10 +83,7 @@ fn pppoe_properties(client: &PppoeClient) -> [Property; 3] {
         ("PPPoE", client.state.clone()),
         (
             "Session ID",
-            client
-                .session_id
-                .map(|it| it.to_string())
-                .unwrap_or_default(),
+            client.session_id.map_or_default(|it| it.to_string()),
         ),
         ("Concentrator", concentrator.trim().to_owned()),
     ]

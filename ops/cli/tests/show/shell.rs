@@ -270,10 +270,7 @@ async fn request_and_builtin_commands_match_transcript() {
 
 /// Lists `command` and its subcommands recursively, each as its full name with its first example from the help.
 fn command_examples(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
-    let help = command
-        .get_after_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let help = command.get_after_help().map_or_default(ToString::to_string);
     let example = help.lines().find_map(|line| {
         line.trim()
             .strip_prefix("tandem ")

@@ -302,8 +302,7 @@ impl Harness {
         self.sockets[&id]
             .frames
             .last()
-            .map(|text| text.parse().unwrap())
-            .unwrap_or_default()
+            .map_or_default(|text| text.parse().unwrap())
     }
 
     pub(crate) fn received_messages(&self, id: ConnectionId) -> Vec<Value> {

@@ -274,8 +274,7 @@ impl CertificateSelector {
         let mut chain = status
             .served
             .get(&self.settings.listen.ip())
-            .map(Certificate::to_pem)
-            .unwrap_or_default();
+            .map_or_default(Certificate::to_pem);
         if status.source == CertificateSource::Authority {
             chain += &status.trust_pem();
         }

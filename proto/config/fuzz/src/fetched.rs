@@ -17,7 +17,7 @@ pub fn run(data: &[u8]) {
     };
     let whole = parse(data.len().max(1));
     assert_eq!(whole, parse(3));
-    for (first, last) in whole.map(|it| it.1).unwrap_or_default() {
+    for (first, last) in whole.map_or_default(|it| it.1) {
         assert!(first <= last && first.is_ipv4() == last.is_ipv4());
     }
 

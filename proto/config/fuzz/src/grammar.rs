@@ -55,9 +55,9 @@ pub fn run(data: &[u8]) {
         );
         assert_eq!(candidate.validate().ok(), valid);
     }
-    assert!(
-        problems.listed().len() + problems.omitted_problem_count()
-            == problems.error_count() + problems.warning_count()
+    assert_eq!(
+        problems.listed().len() + problems.omitted_problem_count(),
+        problems.error_count() + problems.warning_count()
     );
     for problem in problems.listed() {
         assert!(is_well_formed_problem(problem), "{problem}");

@@ -82,8 +82,9 @@ pub fn credential_changes(old: &Candidate, new: &Candidate) -> Vec<String> {
             Item::Leaf(leaf) => {
                 let grants = (is_account || is_role) && leaf.name != "description";
                 let values = |it: Option<&Block>| {
-                    it.map(|it| it.value_texts(leaf).map(str::to_owned).collect::<Vec<_>>())
-                        .unwrap_or_default()
+                    it.map_or_default(|it| {
+                        it.value_texts(leaf).map(str::to_owned).collect::<Vec<_>>()
+                    })
                 };
                 (grants || is_credential(leaf)) && values(before) != values(after)
             }

@@ -183,7 +183,7 @@ fn check_per_node_addresses(
             .collect()
     };
     let other_half = router.counterpart_interface(interface);
-    let of_other_half = other_half.map(with_utility).unwrap_or_default();
+    let of_other_half = other_half.map_or_default(with_utility);
     let mut done = with_utility(interface);
     for address in &interface.addresses {
         let ipv4 = address.subnet.filter(|it| it.addr().is_ipv4());

@@ -387,7 +387,7 @@ impl CertificateIssuer {
         let state = self.control.state();
         let configuration = state.config().filter(|_| kind == MemberKind::Node);
         JoinReply {
-            configuration: configuration.map(|it| it.text.clone()).unwrap_or_default(),
+            configuration: configuration.map_or_default(|it| it.text.clone()),
             id: u32::from(id.0),
             kind: kind.as_str().to_owned(),
             router: signer.router_name.to_string(),

@@ -181,7 +181,7 @@ impl ControlState {
 
     /// Revision of the running configuration; 0 before the first commit.
     pub fn revision(&self) -> Revision {
-        self.config().map(|it| it.revision).unwrap_or_default()
+        self.config().map_or_default(|it| it.revision)
     }
 
     /// The recorded active node and epoch of `group`.

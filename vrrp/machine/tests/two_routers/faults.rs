@@ -276,7 +276,7 @@ impl FaultSimulation {
             (by_lan, ADVERT_INTERVAL * 4 + LINK_LATENCY * 2),
         ]) {
             *since = (conflict && can_communicate).then(|| since.unwrap_or(now));
-            let lasts = since.map(|since| now - since).unwrap_or_default();
+            let lasts = since.map_or_default(|since| now - since);
             prop_assert!(lasts <= most, "both have had the role for {lasts:?}");
         }
         Ok(())

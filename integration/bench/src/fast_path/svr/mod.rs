@@ -197,8 +197,7 @@ fn results_table(transports: &[ForwardingMethodResult]) -> Table {
             format!("{:.0} bytes", result.overhead_bytes),
             result
                 .first_packet_cpu
-                .map(|it| format!("{it:.1?}"))
-                .unwrap_or_default(),
+                .map_or_default(|it| format!("{it:.1?}")),
         ]);
     }
     table

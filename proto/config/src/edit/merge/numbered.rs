@@ -141,7 +141,7 @@ impl<'a> Merger<'a> {
                     Effect::of_new_rule(rule)
                 };
                 // The rule may be one that the other side has deleted.
-                let author = Some(side).filter(|_| !deleted_by_both.contains(&action(rule)));
+                let author = (!deleted_by_both.contains(&action(rule))).then_some(side);
                 let taken = self.decide_rule(only_in(side, rule), author, effect, path);
                 added.extend(taken.map(|it| (side, it, effect)));
             }
