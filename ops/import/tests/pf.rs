@@ -155,6 +155,10 @@ fn xml_beyond_the_limits_is_refused_with_the_cause() {
         (wrap("&a;"), "entity"),
         (
             wrap(&["<a>".repeat(100_000), "</a>".repeat(100_000)].concat()),
+            "65,535 levels",
+        ),
+        (
+            wrap(&["<a>".repeat(60_000), "</a>".repeat(60_000)].concat()),
             "nested too deeply",
         ),
         (wrap(&"<a/>".repeat(500_000)), "XML nodes"),

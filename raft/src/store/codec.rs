@@ -17,8 +17,10 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
 /// Decodes the output of [`encode`]. Fails on an unknown version.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
-        Some((&FORMAT_VERSION, content)) => postcard::from_bytes(content)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
+        Some((&FORMAT_VERSION, content)) => postcard::from_bytes(content).map_err(|error| {
+            let reason = format!("the record cannot be decoded: {error}");
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        }),
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             crate::error::UnsupportedFormat {

@@ -363,7 +363,7 @@ impl ValidRaftRequests {
                     // openraft does not decode a voter that is missing from the members.
                     2 => {
                         self.set_appended_entry_to_membership(vec![voters], &[]);
-                        return (RpcKind::Append, "Deserialization");
+                        return (RpcKind::Append, "cannot be decoded");
                     }
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };

@@ -175,7 +175,7 @@ impl RpcFixture {
                 wrong(&|d| d.membership.configs[0].clear()),
                 "no valid quorum",
             ),
-            (wrong(&|d| d.membership.nodes.clear()), "Deserialization"),
+            (wrong(&|d| d.membership.nodes.clear()), "cannot be decoded"),
             (
                 wrong(&|d| d.membership.nodes.extend([(u64::MAX, ())])),
                 "invalid member ID",

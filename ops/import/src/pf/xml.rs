@@ -71,7 +71,7 @@ fn check_attribute_counts(text: &str) -> Result<(), ImportError> {
 
 fn explain(error: &Error, text: &str) -> ImportError {
     if matches!(error, Error::NodesLimitReached) {
-        ImportError::TooLarge("500,000 XML nodes")
+        ImportError::TooLarge("500,000 XML nodes, or 65,535 levels of them")
     } else if matches!(error, Error::DtdDetected) {
         ImportError::Syntax(1, "a DOCTYPE is not allowed; remove it".to_owned())
     } else if matches!(
