@@ -81,11 +81,11 @@ fn bind_udp_endpoints(
 fn count_cleartext_frames(frames: &[Vec<u8>]) -> usize {
     let sent = [(1, 5_000), (2, 5_000), (7, 1 << 19), (8, 1 << 19)]
         .map(|(seed, length)| sockets::seeded_bytes(seed, length));
-    let parts: BTreeSet<_> = sent.iter().flat_map(|it| it.chunks_exact(16)).collect();
+    let parts: BTreeSet<_> = sent.iter().flat_map(|it| it.as_chunks::<16>().0).collect();
     frames
         .iter()
         .filter(|it| {
-            it.windows(16)
+            it.array_windows::<16>()
                 .rev()
                 .take(64)
                 .any(|part| parts.contains(part))

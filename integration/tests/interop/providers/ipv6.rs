@@ -237,7 +237,7 @@ impl Ipv6Provider {
         let (options, prefix) = (&self.options, self.options.prefix);
         let address = Ipv6Addr::from_bits(options.link.network().to_bits() | 0x1000);
         let pool = json!({ "pool": format!("{address}/128") });
-        let pool = Some(pool).filter(|_| options.addressing == UplinkAddressing::Dhcp);
+        let pool = (options.addressing == UplinkAddressing::Dhcp).then_some(pool);
         let resolver = options
             .resolver
             .map(|it| json!({ "name": "dns-servers", "data": it }));
