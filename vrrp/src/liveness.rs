@@ -162,10 +162,13 @@ fn send_message(
     message: Message,
 ) {
     let mut frame = Vec::new();
-    let src = if message.is_reply {
-        plan.probe_mac()
-    } else {
-        plan.device_mac()
+    let is_on_line = plan.probe_mac() != plan.device_mac();
+    let src = match plan.mac {
+        _ if !message.is_reply => plan.device_mac(),
+        // During a rolling upgrade, the standby misses a virtual MAC address from which no other frame is sent on a line.
+        // The switches must learn its new port.
+        Some(probed) if is_on_line && message.request_was_broadcast => probed,
+        Some(_) | None => plan.probe_mac(),
     };
     liveness::write(&mut frame, dst, src, message);
     // An error counts as a lost probe.
