@@ -48,7 +48,6 @@ pub(crate) fn api_settings(
             node_addresses: web_addresses(router.node(node)?),
             router_addresses: router.nodes.iter().flat_map(web_addresses).collect(),
             router_address_by_internal: BTreeMap::new(),
-            keeps_node_certificate: api.keeps_node_certificate,
         },
     })
 }

@@ -21,7 +21,7 @@ impl Query for ShowCertificateRequest {
             .wait_for(|it| it.as_ref().map(|it| &*it.settings) == ctx.api_settings().as_ref());
         let _may_be_outdated = tokio::time::timeout(SETTINGS_TIMEOUT, current).await;
         if let Some(status) = &*status.get() {
-            return Ok(certificate_reply(status, &ctx.identity.router));
+            return Ok(certificate_reply(status));
         }
         let why = ctx
             .web
@@ -35,7 +35,7 @@ impl Query for ShowCertificateRequest {
     }
 }
 
-fn certificate_reply(status: &CertificateStatus, router: &str) -> CertificateReply {
+fn certificate_reply(status: &CertificateStatus) -> CertificateReply {
     const SAVE: &str =
         "To avoid certificate warnings, run 'tandem show certificate --pem > tandem.crt'";
     let (source, advice) = match status.source {
@@ -49,12 +49,6 @@ fn certificate_reply(status: &CertificateStatus, router: &str) -> CertificateRep
             "shared",
             format!(
                 "{SAVE} and trust the self-signed certificates in that file. Those of shared addresses cover both nodes."
-            ),
-        ),
-        CertificateSource::Node => (
-            "node",
-            format!(
-                "This node keeps its own certificate, so a browser warns again after a failover. Unless a program has pinned it, commit 'config authority router {router} system api keep-node-certificate false'."
             ),
         ),
         CertificateSource::Custom => (

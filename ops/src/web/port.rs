@@ -72,8 +72,6 @@ pub struct CertificateSettings {
     pub router_addresses: BTreeSet<IpAddr>,
     /// For each internal address of a host service, the address that the client has used.
     pub router_address_by_internal: BTreeMap<IpAddr, IpAddr>,
-    /// Whether a node that has a self-signed certificate of its own keeps serving it.
-    pub keeps_node_certificate: bool,
 }
 
 /// A completed REST call, for telemetry.

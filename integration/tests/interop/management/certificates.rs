@@ -217,15 +217,13 @@ pub(super) fn a_pinned_or_supplied_certificate_is_served_and_its_expiry_raises_a
         std::fs::write(&copy, pem)?;
         Ok(copy)
     };
+    // The certificate that a node once generated for itself is served only after it is renamed to `api.pem`.
     let pinned = install("api-127.0.0.1.pem")?;
     pair.run_cli(active, &["create-admin", "--interface", "lan"])?
-        .expect_success("keep-node-certificate false")?;
-    served_chain(&pair, &pinned)?;
-    pair.commit_settings(
-        active,
-        &["router pair system api keep-node-certificate false"],
-    )?;
+        .expect_success("tandem show certificate --pem")?;
     served_chain(&pair, &save_trusted(&pair, active.other(), "tandem.crt")?)?;
+    std::fs::rename(data.join("api-127.0.0.1.pem"), data.join("api.pem"))?;
+    served_chain(&pair, &pinned)?;
     served_chain(&pair, &install("api.pem")?)?;
 
     let (mut expired, key) = (

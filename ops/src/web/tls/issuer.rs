@@ -16,8 +16,10 @@ use rcgen::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::self_signed::{SECONDS_PER_DAY, VALIDITY_S};
+use super::SECONDS_PER_DAY;
 
+/// Validity period of a generated server certificate. Apple's systems refuse more than 825 days.
+const VALIDITY_S: u64 = 800 * SECONDS_PER_DAY;
 /// Name constraints leave a type of name unrestricted unless they list it. This domain cannot exist (RFC 6761 §6.4).
 const NONEXISTENT_DOMAIN: &str = "invalid";
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use identity::Certificate;
 use runtime::files::{self, ReadAccess};
@@ -13,11 +14,13 @@ use types::Instant;
 
 use super::issuer::{Issuer, Subject};
 use super::shared::{CertificateRecords, SharedCertificates};
-use super::{CUSTOM_CERT_AND_KEY_FILE, INVALID_CERT_RENEWAL_DELAY, ServerCertificate};
+use super::{CUSTOM_CERT_AND_KEY_FILE, CustomCertificate};
 use crate::web::port::WebSettings;
 
 const RECORDS_FILE: &str = "api-certificates.json";
 const TRUST_FILE: &str = "api-ca.crt";
+/// How long a running node keeps a certificate outside its validity period, in case the clock is wrong.
+const INVALID_CERT_RENEWAL_DELAY: Duration = Duration::from_mins(10);
 
 /// Where a node's HTTPS certificates come from.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -26,8 +29,6 @@ pub enum CertificateSource {
     Authority,
     /// They are self-signed because the node has no CA key, and both nodes serve the same.
     SelfSigned,
-    /// The node keeps its own self-signed certificate, which clients may have pinned.
-    Node,
     /// The operator has supplied one.
     Custom,
 }
@@ -71,8 +72,8 @@ pub(in crate::web) struct CertificateSelector {
     directory: PathBuf,
     channels: CertificateChannels,
     settings: Arc<WebSettings>,
-    /// The operator's certificate or the node's own, which replaces the shared ones at all addresses.
-    from_file: Option<ServerCertificate>,
+    /// The operator's certificate, which replaces the shared ones at all addresses.
+    custom: Option<CustomCertificate>,
     shared: SharedCertificates,
     /// The contents of the records file, which include the certificates of former addresses.
     stored: CertificateRecords,
@@ -103,20 +104,20 @@ impl CertificateSelector {
             directory: directory.to_owned(),
             channels,
             settings: Arc::clone(&settings),
-            from_file: None,
+            custom: None,
             shared: SharedCertificates::new(issuer),
             // The peer or a new certificate replaces what a damaged file has lost.
             stored: serde_json::from_slice(&stored).unwrap_or_default(),
             last_valid_at: None,
         };
-        selector.refresh_from_file(clock)?;
+        selector.refresh_custom()?;
         selector.refresh(settings, clock);
         Ok(selector)
     }
 
     /// The TLS configuration for a connection to the socket address `local`.
     pub(in crate::web) fn acceptor(&self, local: IpAddr) -> Option<TlsAcceptor> {
-        if let Some(certificate) = &self.from_file {
+        if let Some(certificate) = &self.custom {
             return Some(certificate.acceptor.clone());
         }
         let translated = self
@@ -140,7 +141,7 @@ impl CertificateSelector {
     /// certificates in use.
     pub(in crate::web) fn refresh(&mut self, settings: Arc<WebSettings>, clock: Clock) {
         self.settings = settings;
-        let (loaded, renewed) = (self.refresh_from_file(clock), self.refresh_shared(clock));
+        let (loaded, renewed) = (self.refresh_custom(), self.refresh_shared(clock));
         let mut status = self.status();
         status.error = loaded.and(renewed).and(self.write_files(&status)).err();
         let before = self.channels.status.get();
@@ -155,26 +156,20 @@ impl CertificateSelector {
         self.channels.status.send_if_changed(Some(status));
     }
 
-    fn refresh_from_file(&mut self, clock: Clock) -> Result<(), String> {
-        let keeps_own = self.settings.certificates.keeps_node_certificate;
-        self.from_file
-            .take_if(|it| it.self_signed.is_some() && !keeps_own);
-        if let Some(certificate) = &mut self.from_file {
-            certificate.reload_or_renew(clock);
-        } else if self.directory.join(CUSTOM_CERT_AND_KEY_FILE).exists()
-            || keeps_own && self.api_address_file("pem").exists()
-        {
-            self.from_file = Some(ServerCertificate::load(
-                &self.directory,
-                &self.settings,
-                clock,
-            )?);
+    fn refresh_custom(&mut self) -> Result<(), String> {
+        let file = self.directory.join(CUSTOM_CERT_AND_KEY_FILE);
+        if let Some(certificate) = &mut self.custom {
+            certificate.reload_if_changed();
+        } else if file.exists() {
+            let loaded = CustomCertificate::load(&file)
+                .map_err(|error| format!("cannot use {}: {error}", file.display()))?;
+            self.custom = Some(loaded);
         }
         Ok(())
     }
 
     fn refresh_shared(&mut self, clock: Clock) -> Result<(), String> {
-        if self.from_file.is_some() {
+        if self.custom.is_some() {
             return Ok(());
         }
         let (own, now, unix_s) = (
@@ -213,7 +208,7 @@ impl CertificateSelector {
     }
 
     fn certificate_at(&self, address: IpAddr) -> Option<Certificate> {
-        match &self.from_file {
+        match &self.custom {
             Some(it) => Certificate::from_der(it.leaf_der.clone()).ok(),
             None => Some(
                 self.shared
@@ -225,11 +220,7 @@ impl CertificateSelector {
     }
 
     fn status(&self) -> CertificateStatus {
-        let (source, trust_anchors) = match &self.from_file {
-            Some(it) if it.self_signed.is_some() => (
-                CertificateSource::Node,
-                Vec::from_iter(self.certificate_at(self.settings.listen.ip())),
-            ),
+        let (source, trust_anchors) = match &self.custom {
             Some(_) => (CertificateSource::Custom, Vec::new()),
             None if self.channels.authority_key_file.is_some() => {
                 (CertificateSource::Authority, self.shared.trust_anchors())
@@ -249,23 +240,16 @@ impl CertificateSelector {
         }
     }
 
-    fn api_address_file(&self, extension: &str) -> PathBuf {
-        self.directory
-            .join(format!("api-{}.{extension}", self.settings.listen.ip()))
-    }
-
     fn write_files(&self, status: &CertificateStatus) -> Result<(), String> {
         if status.source == CertificateSource::Custom {
             return Ok(());
         }
-        if self.from_file.is_none() {
-            let records = serde_json::to_string(&self.stored).map_err(|error| error.to_string())?;
-            write_if_changed(
-                &self.directory.join(RECORDS_FILE),
-                &records,
-                ReadAccess::Owner,
-            )?;
-        }
+        let records = serde_json::to_string(&self.stored).map_err(|error| error.to_string())?;
+        write_if_changed(
+            &self.directory.join(RECORDS_FILE),
+            &records,
+            ReadAccess::Owner,
+        )?;
         write_if_changed(
             &self.directory.join(TRUST_FILE),
             &status.trust_pem(),
@@ -278,7 +262,8 @@ impl CertificateSelector {
         if status.source == CertificateSource::Authority {
             chain += &status.trust_pem();
         }
-        write_if_changed(&self.api_address_file("crt"), &chain, ReadAccess::Everybody)
+        let name = format!("api-{}.crt", self.settings.listen.ip());
+        write_if_changed(&self.directory.join(name), &chain, ReadAccess::Everybody)
     }
 }
 

@@ -11,8 +11,8 @@ use identity::{Certificate, MIN_PLAUSIBLE_CLOCK_UNIX_S};
 use serde::{Deserialize, Serialize};
 use tokio_rustls::TlsAcceptor;
 
+use super::SECONDS_PER_DAY;
 use super::issuer::{Issuer, Subject};
-use super::self_signed::SECONDS_PER_DAY;
 
 const RENEW_BEFORE_EXPIRY_S: u64 = 60 * SECONDS_PER_DAY;
 /// Replaced certificates are kept, so that the right one returns when a wrong date is corrected.
