@@ -50,8 +50,7 @@ impl ReplicationStream for AddressSetReplication {
     const METRIC_LABEL: &'static str = "address-sets";
     const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_millis(200);
 
-    /// The interval for polling the peer, or `None` if no set has a URL or host name. Those need cluster version 17, so
-    /// an older peer gets no request.
+    /// The interval for polling the peer, or `None` if no set has a URL or host name.
     fn refresh_interval(&self) -> Option<Duration> {
         (!self.state.get().source_settings.is_empty()).then_some(PEER_INDEX_REFRESH_INTERVAL)
     }

@@ -4,9 +4,7 @@ use std::net::Ipv4Addr;
 
 use ::dhcp::{ClientNetwork, UplinkHealth};
 use nix::net::if_::if_nametoindex;
-use raft_state::ControlState;
-use runtime::watch;
-use types::{ClusterVersion, Giid};
+use types::Giid;
 use wire::arp::HostAddresses;
 
 use super::arp::ArpSocket;
@@ -17,21 +15,15 @@ type UplinkHealthLookup = Box<dyn Fn(Giid, Option<Ipv4Addr>) -> UplinkHealth + S
 
 pub(crate) struct DhcpClientDependencies {
     cluster_name: String,
-    control: watch::Receiver<ControlState>,
     health: UplinkHealthLookup,
     /// The socket for ARP replies, which is open only while a client probes an address.
     arp_socket: Option<ArpSocket>,
 }
 
 impl DhcpClientDependencies {
-    pub(crate) fn new(
-        cluster_name: String,
-        control: watch::Receiver<ControlState>,
-        health: UplinkHealthLookup,
-    ) -> Self {
+    pub(crate) fn new(cluster_name: String, health: UplinkHealthLookup) -> Self {
         Self {
             cluster_name,
-            control,
             health,
             arp_socket: None,
         }
@@ -41,14 +33,6 @@ impl DhcpClientDependencies {
 impl ClientNetwork for DhcpDataPlane {
     fn cluster_name(&self) -> &str {
         &self.dhcp_client_dependencies.cluster_name
-    }
-
-    fn supports_cluster_client_id(&self) -> bool {
-        self.dhcp_client_dependencies
-            .control
-            .get()
-            .cluster_version()
-            >= ClusterVersion::V17
     }
 
     fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth {

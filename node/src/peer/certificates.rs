@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use ops::web::{CertificateChannels, CertificateRecords};
 use runtime::watch;
-use types::ClusterVersion;
 
 use super::replicator::{ExchangeOutcome, ReplicationStream};
 use super::rpc::{PeerClient, Request};
 
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval between exchanges without changes. It also bounds the delay after the cluster version was raised.
+/// The interval between exchanges without changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct CertificateReplication {
@@ -42,9 +41,6 @@ impl ReplicationStream for CertificateReplication {
     }
 
     async fn exchange(&mut self) -> ExchangeOutcome {
-        if self.peer.cluster.control.state().cluster_version() < ClusterVersion::V17 {
-            return ExchangeOutcome::Complete;
-        }
         let request = Request::WebCertificates(self.own_records.cloned());
         let Ok(records) = self.peer.call(request, EXCHANGE_TIMEOUT).await else {
             return ExchangeOutcome::Failed;

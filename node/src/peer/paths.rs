@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use runtime::watch;
-use types::ClusterVersion;
 use types::peering::PeerPathRecord;
 
 use super::replicator::{ExchangeOutcome, ReplicationStream};
 use super::rpc::{PeerClient, Request};
 
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval between updates without changes. It also bounds the delay after the cluster version was raised.
+/// The interval between updates without changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sends the records of all paths to the other node. Each list is complete, and replaces the previous one.
@@ -51,8 +50,7 @@ impl ReplicationStream for PeerPathReplication {
             .svr_peers()
             .node_active_since
             .is_some();
-        let version = self.other_node.cluster.control.state().cluster_version();
-        if !is_active || version < ClusterVersion::V17 {
+        if !is_active {
             return ExchangeOutcome::Complete;
         }
         let reply = self

@@ -60,7 +60,7 @@ pub(crate) fn config_replication_span() -> tracing::Span {
 /// Exports a `config.apply` span from the proposal of the configuration `record` until now, when this node has applied
 /// it.
 pub(super) fn trace_config_apply(view: &NodeView, record: &ConfigRecord) {
-    // A node of an older release sends no context, and derives the same ID.
+    // Without the context of the commit, both nodes derive the same ID.
     let fallback =
         TraceId::from_hash_of(&["commit", view.cluster.id(), &record.revision.0.to_string()]);
     let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(view);

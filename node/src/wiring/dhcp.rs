@@ -26,7 +26,6 @@ pub(super) fn start(
     let changes = (running.clone(), parts.roles.subscribe_to_changes());
     let clients = DhcpClientDependencies::new(
         parts.cluster_name.clone(),
-        parts.cluster.control.watch_committed_state(),
         Box::new(move |interface, gateway| routing.get().uplink_health(interface, gateway)),
     );
     crate::dhcp::start(settings, node, changes, clients, parts.clock, subsystem)

@@ -31,8 +31,6 @@ impl UplinkHealth {
 pub trait ClientNetwork {
     /// The cluster's name, which is the same on both nodes.
     fn cluster_name(&self) -> &str;
-    /// Whether the cluster version guarantees that both nodes can send an identifier with the cluster's name.
-    fn supports_cluster_client_id(&self) -> bool;
     /// The state of the uplink `interface`, whose lease names `gateway`.
     fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth;
     /// Starts or stops collecting ARP replies.

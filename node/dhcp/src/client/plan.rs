@@ -3,7 +3,7 @@
 use config::valid::{DeviceInterface, DhcpClient, NetworkInterface, Router};
 use types::{Giid, MacAddr};
 
-use super::{ClientIdentity, ClientNetwork, Lease};
+use super::{ClientIdentity, Lease};
 
 /// The settings of the DHCP client on one interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -12,9 +12,8 @@ pub struct ClientPlan {
     pub(crate) is_uplink_without_route: bool,
     interface: Giid,
     settings: DhcpClient,
-    /// The default client identifier of earlier Tandem releases. It derives from the virtual MAC address or the
-    /// router's name.
-    legacy_id: Vec<u8>,
+    /// The identifier that derives from the virtual MAC address or, without one, from the router's name.
+    interface_id: Vec<u8>,
     /// Whether the virtual MAC address is configured. It is then unique, and may be that of a replaced router.
     has_configured_mac: bool,
 }
@@ -31,7 +30,7 @@ impl ClientPlan {
             interface: interface.giid,
             settings: interface.dhcp_client.clone(),
             // Both nodes must send the same identifier, even from different MAC addresses.
-            legacy_id: match mac {
+            interface_id: match mac {
                 Some(mac) => [&[1][..], &mac.0].concat(),
                 None => format!("\0{}-{}", router.name, interface.giid.0).into_bytes(),
             },
@@ -45,16 +44,15 @@ impl ClientPlan {
     pub(crate) fn select_client_id(
         &self,
         last: Option<&Lease>,
-        network: &impl ClientNetwork,
+        cluster_name: &str,
     ) -> (Vec<u8>, bool) {
-        let recorded = last.map(|it| it.details.has_cluster_id);
-        let has_cluster_id = recorded.unwrap_or_else(|| network.supports_cluster_client_id());
+        let has_cluster_id = last.is_none_or(|lease| lease.details.has_cluster_id);
         let id = match &self.settings.identifier {
             Some(configured) => configured.clone(),
             None if has_cluster_id && !self.has_configured_mac => {
-                format!("\0{}-{}", network.cluster_name(), self.interface.0).into_bytes()
+                format!("\0{cluster_name}-{}", self.interface.0).into_bytes()
             }
-            None => self.legacy_id.clone(),
+            None => self.interface_id.clone(),
         };
         (id, has_cluster_id)
     }
@@ -79,30 +77,8 @@ mod tests {
     use std::collections::BTreeMap;
     use std::net::Ipv4Addr;
 
-    use wire::arp::HostAddresses;
-
     use super::*;
-    use crate::client::{LeaseDetails, UplinkHealth};
-
-    /// A fake [`ClientNetwork`]: the cluster's name, and whether its version (17 or later) allows client identifiers
-    /// that contain this name.
-    struct Cluster(&'static str, bool);
-
-    impl ClientNetwork for Cluster {
-        fn cluster_name(&self) -> &str {
-            self.0
-        }
-        fn supports_cluster_client_id(&self) -> bool {
-            self.1
-        }
-        fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> UplinkHealth {
-            UplinkHealth::Working
-        }
-        fn listen_for_arp(&mut self, _: bool) {}
-        fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
-            Vec::new()
-        }
-    }
+    use crate::client::LeaseDetails;
 
     fn stored_lease(has_cluster_id: bool) -> Lease {
         Lease {
@@ -134,21 +110,20 @@ mod tests {
                 uses_classless_routes: true,
                 uses_leased_mtu: true,
             },
-            legacy_id: b"legacy".to_vec(),
+            interface_id: b"interface".to_vec(),
             has_configured_mac: false,
         };
-        let id = |plan: &ClientPlan, recorded: Option<bool>, cluster: Cluster| {
+        let id = |plan: &ClientPlan, recorded: Option<bool>, cluster: &str| {
             let last = recorded.map(stored_lease);
-            String::from_utf8(plan.select_client_id(last.as_ref(), &cluster).0).unwrap()
+            String::from_utf8(plan.select_client_id(last.as_ref(), cluster).0).unwrap()
         };
-        assert_eq!(id(&plan, None, Cluster("east", true)), "\0east-2");
-        assert_eq!(id(&plan, None, Cluster("west", true)), "\0west-2");
-        assert_eq!(id(&plan, Some(true), Cluster("west", false)), "\0west-2");
-        assert_eq!(id(&plan, None, Cluster("west", false)), "legacy");
-        assert_eq!(id(&plan, Some(false), Cluster("west", true)), "legacy");
+        assert_eq!(id(&plan, None, "east"), "\0east-2");
+        assert_eq!(id(&plan, None, "west"), "\0west-2");
+        assert_eq!(id(&plan, Some(true), "west"), "\0west-2");
+        assert_eq!(id(&plan, Some(false), "west"), "interface");
         plan.has_configured_mac = true;
-        assert_eq!(id(&plan, None, Cluster("west", true)), "legacy");
+        assert_eq!(id(&plan, None, "west"), "interface");
         plan.settings.identifier = Some(b"own".to_vec());
-        assert_eq!(id(&plan, Some(false), Cluster("west", true)), "own");
+        assert_eq!(id(&plan, Some(false), "west"), "own");
     }
 }

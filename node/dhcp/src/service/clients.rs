@@ -123,7 +123,7 @@ impl Clients {
             restore_lease_replaced_by_peer(context, client, interface);
         }
         let last = context.store.table.client_lease(interface);
-        let identifier = plan.select_client_id(last.as_ref(), &context.network);
+        let identifier = plan.select_client_id(last.as_ref(), context.network.cluster_name());
         let Some(mac) = mac else {
             return identifier.0;
         };

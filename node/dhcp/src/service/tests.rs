@@ -30,9 +30,6 @@ impl crate::ClientNetwork for FakeNetwork {
     fn cluster_name(&self) -> &'static str {
         "lab"
     }
-    fn supports_cluster_client_id(&self) -> bool {
-        true
-    }
     fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> crate::UplinkHealth {
         crate::UplinkHealth::Working
     }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use ::bfd::NeighborCheckpoint;
 use runtime::watch;
-use types::ClusterVersion;
 
 use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{PeerClient, Request};
@@ -31,10 +30,7 @@ impl ReplicationStream for BfdReplication {
     }
 
     async fn exchange(&mut self) -> ExchangeOutcome {
-        // An older peer knows no such request, and runs BFD in FRR.
-        let version = self.peer.cluster.control.state().cluster_version();
-        let sessions = self.sessions.cloned();
-        let Some(sessions) = sessions.filter(|_| version >= ClusterVersion::V17) else {
+        let Some(sessions) = self.sessions.cloned() else {
             return ExchangeOutcome::Complete;
         };
         let request = Request::BfdSessions(sessions);

@@ -17,7 +17,7 @@ use super::plan::{BfdPlan, IntervalAndMultiplier};
 
 /// How long a new session only listens, so that it does not take down an earlier one that it could adopt.
 const SILENCE_OF_NEW_SESSION: Duration = Duration::from_secs(1);
-/// How long a new session may adopt one that the neighbour still has with an earlier process or an older release.
+/// How long a new session may adopt one that the neighbour still has with an earlier process.
 const ADOPTION_PERIOD: Duration = Duration::from_secs(10);
 /// How long a neighbour that has itself taken the session down has to bring it up again, before it counts as
 /// unreachable. It sends one packet per second meanwhile.
