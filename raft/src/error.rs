@@ -44,6 +44,17 @@ pub enum StartError {
     /// The durable store cannot be opened, for a reason other than damaged content.
     #[error("the store cannot be opened")]
     Store(#[from] StoreError),
+    /// Another node runs at a cluster version that this build does not speak.
+    #[error(
+        "node {node} runs below cluster version {oldest}, the oldest that this build speaks; nothing was changed. \
+         Next: start the previous binary here, upgrade all members to release 0.2.0 and run 'tandem cluster upgrade \
+         finalize'; or stop all members, and then start each with this build",
+        oldest = types::ClusterVersion::OLDEST_SUPPORTED
+    )]
+    ClusterVersionTooOld {
+        /// The name of the running node.
+        node: String,
+    },
     /// A listening socket cannot be bound.
     #[error("cannot listen on {address} for other members")]
     Listen {

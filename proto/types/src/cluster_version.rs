@@ -22,8 +22,8 @@ impl ClusterVersion {
     pub const V17: Self = Self(17);
     /// Adds hosts, and the settings and requests of the safe defaults.
     pub const V18: Self = Self(18);
-    /// The oldest version that this build supports.
-    pub const OLDEST_SUPPORTED: Self = Self::V13;
+    /// The oldest version that this build speaks. Stored data of older ones is only read.
+    pub const OLDEST_SUPPORTED: Self = Self::V17;
     /// The newest version that this build supports.
     pub const NEWEST_SUPPORTED: Self = Self::V18;
 }

@@ -56,7 +56,15 @@ impl<G: Group> Proposer<G> {
     /// statistics.
     pub(crate) async fn propose(&self, command: &G::Command) -> Result<G::Outcome, ProposeError> {
         let started = self.local.clock.now();
-        let outcome = self.propose_with_retries(command, started).await;
+        let attempts = async {
+            if self.local.needs_migration()
+                && let Some(migration) = G::migration_command()
+            {
+                self.propose_with_retries(&migration, started).await?;
+            }
+            self.propose_with_retries(command, started).await
+        };
+        let outcome = attempts.await;
         let took = self.local.clock.now() - started;
         let mut stats = self.local.stats.for_group(G::NAME);
         match outcome {

@@ -91,6 +91,10 @@ pub(crate) trait Group:
     fn restarts_state_group_log(_command: &Self::Command) -> bool {
         false
     }
+    /// The command that raises a stored log to the oldest supported cluster version, if the group has a stored log.
+    fn migration_command() -> Option<Self::Command> {
+        None
+    }
     /// Removes the operator and client data from `command`, before it is sent to a witness.
     fn redact_for_witness(command: &mut Self::Command);
     /// The placeholder that a witness receives instead of a command whose whole content was removed.
@@ -172,6 +176,11 @@ impl Group for ControlGroup {
 
     fn restarts_state_group_log(command: &ControlCommand) -> bool {
         matches!(command, ControlCommand::StartStateGeneration { .. })
+    }
+
+    fn migration_command() -> Option<ControlCommand> {
+        let version = types::ClusterVersion::OLDEST_SUPPORTED;
+        Some(ControlCommand::RaiseClusterVersion(version))
     }
 
     fn redact_for_witness(command: &mut ControlCommand) {

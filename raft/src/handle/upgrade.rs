@@ -34,13 +34,10 @@ impl SoftwareBuild {
     }
 
     fn from_hello(reply: &HelloReply) -> Self {
-        let oldest = match reply.oldest_protocol {
-            0 => reply.protocol,
-            oldest => oldest,
-        };
         Self {
             software_version: reply.software.clone(),
-            supported_cluster_versions: ClusterVersion(oldest)..=ClusterVersion(reply.protocol),
+            supported_cluster_versions: ClusterVersion(reply.oldest_protocol)
+                ..=ClusterVersion(reply.protocol),
         }
     }
 }
@@ -171,6 +168,7 @@ mod tests {
             kind: MemberKind::Node,
             build: newest.map(|protocol| {
                 SoftwareBuild::from_hello(&HelloReply {
+                    oldest_protocol: version,
                     protocol,
                     ..HelloReply::default()
                 })
@@ -185,16 +183,16 @@ mod tests {
     #[test]
     fn outdated_or_unreachable_member_blocks_upgrade_finalization_and_is_named() {
         for (b, step) in [
-            (Some(13), "upgrade member b"),
+            (Some(17), "upgrade member b"),
             (None, "start or remove member b"),
         ] {
-            let status = upgrade_status_with(13, [Some(14), b]);
+            let status = upgrade_status_with(17, [Some(18), b]);
             assert!(!status.can_finalize());
             assert!(status.next_operator_action().unwrap().starts_with(step));
         }
-        assert!(upgrade_status_with(13, [Some(14); 2]).can_finalize());
+        assert!(upgrade_status_with(17, [Some(18); 2]).can_finalize());
         assert_eq!(
-            upgrade_status_with(14, [Some(14); 2]).next_operator_action(),
+            upgrade_status_with(18, [Some(18); 2]).next_operator_action(),
             None
         );
     }

@@ -70,8 +70,12 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn target_node(&self) -> Result<NodeId, RpcFailure> {
-        self.target_node
-            .ok_or_else(|| RpcFailure::NotSent("unknown member ID".to_owned()))
+        let reason = match self.target_node {
+            Some(node) if self.local.may_send_raft_requests_to(node) => return Ok(node),
+            Some(_) => "the member has not reported a supported version",
+            None => "unknown member ID",
+        };
+        Err(RpcFailure::NotSent(reason.to_owned()))
     }
 
     pub(super) fn is_reachable(&self) -> bool {

@@ -22,7 +22,8 @@ pub(crate) use client::ClientFactory;
 pub(crate) use leadership::LeadershipWatcher;
 pub(crate) use raft_network::GroupNetworkFactory;
 pub(crate) use requests::{
-    GroupJoinReply, ProposeReply, RpcOutcome, forward_proposal, has_control_group_status,
-    query_incarnations, request_group_join, send_hello_to_all_members, send_step_down_request,
+    GroupJoinReply, ProposeReply, RpcOutcome, find_node_at_unsupported_version, forward_proposal,
+    has_control_group_status, query_incarnations, request_group_join, send_hello_to_all_members,
+    send_step_down_request,
 };
 pub(crate) use witness_order::WitnessSendGate;

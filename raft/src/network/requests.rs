@@ -8,7 +8,7 @@ use proto::raft::{HelloReply, HelloRequest, Kind};
 use raft_state::step_down::{StepDownReply, StepDownRequest};
 use raft_state::{ClusterGeneration, Incarnation, VersionedEncoding};
 use serde::{Deserialize, Serialize};
-use types::NodeId;
+use types::{ClusterVersion, NodeId};
 
 use super::client::ClientFactory;
 use crate::group::{ControlGroup, Group, MemberId};
@@ -165,6 +165,29 @@ pub(crate) async fn query_incarnations(
         last_that_voted_or_sent_sessions: newest(by_nodes.map(|reply| reply.life_in_force).max()),
         newest: newest(replies.iter().map(|reply| reply.life).max()),
     }
+}
+
+/// Finds another node that runs below the oldest supported cluster version.
+///
+/// A reply does not name the cluster version, but a member refuses a sender that is too old for it. So the request
+/// claims the newest unsupported version, and only such a node answers. A witness carries no traffic, and is not asked.
+pub(crate) async fn find_node_at_unsupported_version(
+    local: &LocalState,
+    peers: &SharedTransport,
+    timeout: Duration,
+) -> Option<NodeId> {
+    for node in local.other_nodes() {
+        let request = HelloRequest {
+            protocol: ClusterVersion::OLDEST_SUPPORTED.0 - 1,
+            ..hello_request(local, node, None)
+        };
+        // A node with an empty store has no cluster version yet.
+        let reply = peers.hello(node, request, timeout).await;
+        if reply.is_ok_and(|reply| reply.control_formed) {
+            return Some(node);
+        }
+    }
+    None
 }
 
 const WITNESS_REPORTS_REMOVAL_MESSAGE: &str = "the witness reports that this machine was removed or replaced; it stays out of the cluster \

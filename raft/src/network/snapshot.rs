@@ -125,12 +125,7 @@ impl SnapshotTransfer {
             self.resume_offset_request(),
             RESUME_OFFSET_QUERY_TIMEOUT,
         );
-        let position: u64 = match query.await {
-            Ok(reply) => decode_reply(&reply)?,
-            // An older build treats the query as an incomplete snapshot.
-            Err(RpcFailure::Invalid(_)) => 0,
-            Err(failure) => return Err(failure),
-        };
+        let position: u64 = decode_reply(&query.await?)?;
         let is_valid = position <= self.size_bytes();
         Ok(if is_valid { position } else { 0 })
     }

@@ -27,11 +27,12 @@ use crate::group::GroupName;
 use crate::group::probe::{ApplyObserver, GroupApplyObserver};
 use crate::plan::{ClusterStartupConfig, Member, MemberKind, RaftTiming, ReplicationLimits};
 use crate::protocol::snapshot_buffer::SnapshotBuffers;
-use crate::protocol::version;
+use crate::protocol::version::SOFTWARE_VERSION;
 use crate::store::SuspectedRollback;
 
 mod generations;
 mod rollback;
+mod version;
 
 pub(crate) use generations::LastGenerationWithData;
 pub(crate) use rollback::OutdatedStoreOrIncarnation;
@@ -50,6 +51,8 @@ pub(crate) struct LocalState {
     pub(crate) incarnation: Incarnation,
     pub(crate) member_list: SharedMemberList,
     cluster_version: AtomicU32,
+    /// Whether this process has seen a configuration that was committed below the oldest supported cluster version.
+    has_old_log: AtomicBool,
     pub(crate) timing: RaftTiming,
     pub(crate) limits: ReplicationLimits,
     pub(crate) clock: Clock,
@@ -164,7 +167,8 @@ impl LocalState {
             stats: StatsByGroup::default(),
             commit_traces: CommitTraces::default(),
             member_list: SharedMemberList::new(members, plan.membership_version),
-            cluster_version: AtomicU32::new(ClusterVersion::OLDEST_SUPPORTED.0),
+            cluster_version: AtomicU32::new(ClusterVersion::default().0),
+            has_old_log: AtomicBool::new(false),
             timing: plan.timing,
             limits: plan.limits,
             clock,
@@ -185,17 +189,6 @@ impl LocalState {
             group,
             generation,
         })
-    }
-
-    pub(crate) fn set_cluster_version(&self, version: ClusterVersion) {
-        let version = version.min(ClusterVersion::NEWEST_SUPPORTED);
-        self.cluster_version.store(version.0, Ordering::Relaxed);
-    }
-
-    /// Refuses a member whose build does not support the cluster version.
-    pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), version::ProtocolTooOld> {
-        let required = self.cluster_version.load(Ordering::Relaxed);
-        version::check_protocol_version(protocol, ClusterVersion(required))
     }
 
     pub(crate) fn is_witness(&self) -> bool {
@@ -420,7 +413,7 @@ impl LocalState {
     /// The software version that `node` reported, or that of this build if `node` is the local member.
     pub(crate) fn software_version_of(&self, node: NodeId) -> Option<String> {
         if node == self.member.id {
-            return Some(version::SOFTWARE_VERSION.to_owned());
+            return Some(SOFTWARE_VERSION.to_owned());
         }
         let status = self.peer_status.lock();
         status

@@ -42,8 +42,8 @@ pub(crate) struct SnapshotTransferId {
     /// The last entry that the snapshot covers: term, leader and index.
     last_log_id: Option<(u64, u64, u64)>,
     total_bytes: u64,
-    /// The checksum of the whole snapshot. Older builds do not send it.
-    content_checksum: Option<u64>,
+    /// The checksum of the whole snapshot.
+    content_checksum: u64,
     is_for_witness: bool,
 }
 
@@ -62,8 +62,10 @@ impl<G: Group> SnapshotHeader<G> {
                 "a snapshot of {total_bytes} bytes exceeds the limit of {max_bytes}"
             )));
         }
-        let is_witness = receiver == MemberKind::Witness;
-        if first.content.is_some() && first.stripped != is_witness {
+        let content_checksum = first
+            .content
+            .ok_or_else(|| invalid_request_error("the snapshot has no checksum"))?;
+        if first.stripped != (receiver == MemberKind::Witness) {
             return Err(invalid_request_error(
                 "a snapshot for a member of another kind",
             ));
@@ -75,7 +77,7 @@ impl<G: Group> SnapshotHeader<G> {
                 source: header.source,
                 last_log_id: meta.last_log_id.as_ref().map(flatten),
                 total_bytes,
-                content_checksum: first.content,
+                content_checksum,
                 is_for_witness: first.stripped,
             },
             start_offset: first.position,
@@ -165,19 +167,11 @@ impl SnapshotBuffers {
         chunk: &SnapshotChunk,
         now: Instant,
     ) -> Result<(), RpcFailure> {
+        let position = chunk.position;
+        if chunk.digest != Some(checksum::chunk_checksum(position, &chunk.data)) {
+            return Err(invalid_request_error("a chunk was damaged"));
+        }
         let mut slot = self.partial_snapshot_of(group).lock();
-        // Chunks from older builds have neither an offset nor a checksum.
-        let position = match (chunk.digest, key.content_checksum) {
-            (None, None) => slot.as_ref().map_or(0, PartialSnapshot::received_bytes),
-            (Some(digest), _)
-                if digest == checksum::chunk_checksum(chunk.position, &chunk.data) =>
-            {
-                chunk.position
-            }
-            (Some(_), _) | (None, Some(_)) => {
-                return Err(invalid_request_error("a chunk was damaged"));
-            }
-        };
         let partial = PartialSnapshot::get_if_matching(&mut slot, key, position)?;
         let more = u64::try_from(chunk.data.len()).unwrap_or(u64::MAX);
         if position.saturating_add(more) > key.total_bytes {
@@ -200,8 +194,7 @@ impl SnapshotBuffers {
         PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
             .map_err(|_| invalid_request_error("the snapshot is not complete"))?;
         let data = slot.take().map_or_default(|partial| partial.data);
-        let is_wrong = |sum| sum != checksum::payload_checksum(&data);
-        if key.content_checksum.is_some_and(is_wrong) {
+        if key.content_checksum != checksum::payload_checksum(&data) {
             return Err(invalid_request_error("the snapshot was damaged"));
         }
         Ok(data)
@@ -241,7 +234,7 @@ mod tests {
             source: 1 << 32 | 1,
             last_log_id: Some((3, 1 << 32 | 1, 9)),
             total_bytes: u64::try_from(content.len()).unwrap(),
-            content_checksum: Some(checksum::payload_checksum(content)),
+            content_checksum: checksum::payload_checksum(content),
             is_for_witness: false,
         }
     }

@@ -43,11 +43,11 @@ mod tests {
 
     #[test]
     fn member_with_an_old_protocol_is_rejected_with_upgrade_advice() {
-        for found in [13, 14, 21] {
-            assert_eq!(check_protocol_version(found, ClusterVersion::V13), Ok(()));
+        for found in [17, 18, 21] {
+            assert_eq!(check_protocol_version(found, ClusterVersion::V17), Ok(()));
         }
-        for found in [0, 1, 13] {
-            let refused = check_protocol_version(found, ClusterVersion::V14)
+        for found in [0, 1, 17] {
+            let refused = check_protocol_version(found, ClusterVersion::V18)
                 .unwrap_err()
                 .to_string();
             assert!(refused.contains(&format!("protocol {found}")), "{refused}");

@@ -126,9 +126,7 @@ async fn set_initial_cluster_version(control: &Proposer<ControlGroup>, replies: 
     let newest = replies.iter().map(|reply| ClusterVersion(reply.protocol));
     let version = newest.fold(ClusterVersion::NEWEST_SUPPORTED, Ord::min);
     let command = ControlCommand::RaiseClusterVersion(version);
-    if version > ClusterVersion::default()
-        && let Err(error) = control.propose(&command).await
-    {
+    if let Err(error) = control.propose(&command).await {
         tracing::warn!(%error, "cannot set the cluster version; run 'tandem cluster upgrade finalize'");
     }
 }

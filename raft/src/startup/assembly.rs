@@ -233,7 +233,7 @@ fn start_control_group(
 fn new_state_publisher(parts: &RaftGroupDependencies) -> ControlStatePublisher {
     let known = parts.recovered_store.committed_state();
     let version = parts.recovered_store.membership_version();
-    parts.local.set_cluster_version(known.cluster_version());
+    parts.local.record_cluster_version(&known);
     parts.local.member_list.update(known.members(), version);
     ControlStatePublisher {
         state_sender: Arc::new(watch::Sender::new(known)),

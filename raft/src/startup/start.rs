@@ -15,7 +15,7 @@ use std::time::Duration;
 use raft_state::Incarnation;
 use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{mpsc, oneshot};
-use types::Name;
+use types::{ClusterVersion, Name};
 
 use super::assembly::{
     DelayedStoreContentReceiver, RaftGroupDependencies, can_restore_from_peer,
@@ -31,7 +31,7 @@ use crate::membership::maintenance::MembershipTask;
 use crate::membership::signer::CaAndJoinSettings;
 use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::network::peer_rpc::PeerRpc;
-use crate::network::tls_files;
+use crate::network::{find_node_at_unsupported_version, tls_files};
 use crate::peers::local::LocalState;
 use crate::plan::{ClusterStartupConfig, ListenSockets, TlsFiles};
 use crate::protocol::transport::SharedTransport;
@@ -46,7 +46,8 @@ mod incarnations;
 mod storage;
 
 use incarnations::{
-    clear_rollback_marker_when_safe, determine_incarnations, determine_suspected_rollback,
+    FIRST_START_PEER_QUERY_TIMEOUT, StartupIncarnations, clear_rollback_marker_when_safe,
+    determine_incarnations, determine_suspected_rollback,
 };
 use storage::StoreOpener;
 
@@ -74,8 +75,7 @@ pub async fn start_raft_groups(
     let tls_setup = tls_setup.transpose()?;
     let data_dir_lock = lock_data_dir(&plan.data_dir)?;
     make_stores_private(&control_store_path(&plan));
-    check_version_marker(&control_store_path(&plan))?;
-    let incarnations = determine_incarnations(&plan, &provisional, tls_setup.as_ref()).await?;
+    let incarnations = query_other_members(&plan, &provisional, tls_setup.as_ref()).await?;
     // Bind before the incarnation is recorded: a member whose port is in use is restarted repeatedly.
     let listen = std::mem::replace(&mut plan.listen, ListenSockets::Bound(Vec::new()));
     let listeners = bind_listeners(listen).await?;
@@ -124,6 +124,42 @@ pub async fn start_raft_groups(
         deferred,
     };
     spawn_raft_thread(prepared, data_dir_lock, subsystem).await
+}
+
+/// Checks the cluster version, and determines this member's incarnations. The queries share their timeout, so an
+/// unreachable member delays the start only once.
+async fn query_other_members(
+    plan: &ClusterStartupConfig,
+    provisional: &Arc<LocalState>,
+    tls_setup: Option<&TlsSetup>,
+) -> Result<StartupIncarnations, StartError> {
+    let stored_version = check_version_marker(&control_store_path(plan))?;
+    let tls = tls_setup.map(|setup| &setup.tls);
+    let peers: SharedTransport = Arc::new(GrpcTransport::new(provisional, tls));
+    let (checked, incarnations) = tokio::join!(
+        check_running_cluster_version(stored_version, provisional, &peers),
+        determine_incarnations(plan, provisional, &peers),
+    );
+    checked.and(incarnations)
+}
+
+/// Tells a rolling upgrade of an old cluster, which is refused, from a cold start, which migrates it: in the first,
+/// another node still runs at the old version. Nothing has been written yet, so the previous binary can start again.
+///
+/// A store at a supported version proves that the cluster has reached it, and no stale node can then block the start.
+async fn check_running_cluster_version(
+    stored: ClusterVersion,
+    local: &LocalState,
+    peers: &SharedTransport,
+) -> Result<(), StartError> {
+    if stored < ClusterVersion::OLDEST_SUPPORTED
+        && let Some(node) =
+            find_node_at_unsupported_version(local, peers, FIRST_START_PEER_QUERY_TIMEOUT).await
+    {
+        let node = local.name_of(node);
+        return Err(StartError::ClusterVersionTooOld { node });
+    }
+    Ok(())
 }
 
 /// Starts the Raft thread, which holds `data_dir_lock` until it ends.

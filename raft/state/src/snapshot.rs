@@ -49,12 +49,6 @@ pub trait VersionedEncoding: Serialize + DeserializeOwned {
         None
     }
 
-    /// The format version byte to write for this value: the newest, or an older one while members with an older build
-    /// must be able to read it.
-    fn format_version(&self) -> u8 {
-        Self::VERSION
-    }
-
     /// Appends the fields that postcard skips, with [`types::extensions::write_field`].
     fn write_extensions(&self, _out: &mut Vec<u8>) {}
 
@@ -65,7 +59,7 @@ pub trait VersionedEncoding: Serialize + DeserializeOwned {
 
     /// Encodes the version byte, the value and then its extensions.
     fn encode(&self) -> Result<Vec<u8>, SnapshotError> {
-        let mut bytes = vec![self.format_version()];
+        let mut bytes = vec![Self::VERSION];
         postcard::to_extend(self, &mut bytes).map_err(SnapshotError::Unencodable)?;
         self.write_extensions(&mut bytes);
         Ok(bytes)

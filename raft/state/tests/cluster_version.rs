@@ -1,24 +1,32 @@
-//! The committed cluster version and the snapshot format that it selects.
+//! The committed cluster version in control snapshots.
 
 use raft_state::{ControlCommand, ControlState, VersionedEncoding as _};
 use types::ClusterVersion;
 
 #[test]
-fn control_snapshot_format_changes_only_when_the_cluster_version_is_raised() {
+fn cluster_version_only_rises_and_is_an_extension_of_the_snapshot() {
     let mut state = ControlState::default();
-    let before = state.encode().unwrap();
-    assert_eq!(before[0], 9);
-    for version in [ClusterVersion::V14, ClusterVersion::V13] {
+    for version in [ClusterVersion::V18, ClusterVersion::V17] {
         state.apply(&ControlCommand::RaiseClusterVersion(version));
     }
     assert_eq!(
         state.redacted_for_witness().cluster_version(),
-        ClusterVersion::V14
+        ClusterVersion::V18
     );
-    let mut after = state.encode().unwrap();
-    assert_eq!(after, [&[10], &before[1..], &[1, 4, 0, 0, 0, 14]].concat());
+    let mut bytes = state.encode().unwrap();
+    assert_eq!(bytes[0], 10);
+    assert!(bytes.ends_with(&[1, 4, 0, 0, 0, 18]));
 
-    types::extensions::write_field(&mut after, 200, b"later");
-    assert_eq!(ControlState::decode(&after), Ok(state));
-    assert_eq!(ControlState::decode(&before), Ok(ControlState::default()));
+    types::extensions::write_field(&mut bytes, 200, b"later");
+    assert_eq!(ControlState::decode(&bytes), Ok(state));
+}
+
+#[test]
+fn snapshot_9_is_read_as_cluster_version_13_and_written_as_snapshot_10() {
+    let written = ControlState::default().encode().unwrap();
+    let fields = written[1..].strip_suffix(&[1, 4, 0, 0, 0, 13]).unwrap();
+    let state = ControlState::decode(&[&[9], fields].concat()).unwrap();
+    assert_eq!(state, ControlState::default());
+    assert_eq!(written[0], 10);
+    assert_eq!(ControlState::decode(&written), Ok(state));
 }

@@ -148,6 +148,7 @@ impl RpcFixture {
         bare.digest = None;
         vec![
             (wrong(&|d| d.vote.leader.term = u64::MAX), "too far ahead"),
+            (label(&|first| first.content = None), "has no checksum"),
             (wrong(&|d| d.vote.leader.node += 1), "not the sender's"),
             (
                 wrong(&|d| d.vote.committed = false),

@@ -32,7 +32,7 @@ impl ControlStatePublisher {
     pub(super) fn publish(&self, index: u64, state: &ControlState) {
         let (local, generation) = (&self.local, self.generation);
         let version = MembershipVersion { generation, index };
-        local.set_cluster_version(state.cluster_version());
+        local.record_cluster_version(state);
         local.member_list.update(state.members(), version);
         if let Some(removal) = state.members().removal_record(local.member.id) {
             local.record_own_removal(removal.into());

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use raft_state::Incarnation;
 
-use super::{TlsSetup, control_store_path, data_dir_error};
+use super::{control_store_path, data_dir_error};
 use crate::consensus::voters::QUICK_RPC_TIMEOUT;
 use crate::error::StartError;
-use crate::network::grpc::GrpcTransport;
 use crate::network::query_incarnations;
 use crate::peers::local::LocalState;
 use crate::plan::ClusterStartupConfig;
@@ -18,7 +17,7 @@ use crate::store::{SuspectedRollback, last_incarnation, next_incarnation};
 
 /// The time to wait for other members to report earlier incarnations when the disk records none. Later starts use a
 /// shorter timeout.
-const FIRST_START_PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const FIRST_START_PEER_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This member's incarnations (numbers of its process runs) as known at startup.
 pub(super) struct StartupIncarnations {
@@ -35,16 +34,14 @@ pub(super) struct StartupIncarnations {
 /// Determines the earlier incarnations from the disk and the other members, and chooses the next one.
 pub(super) async fn determine_incarnations(
     plan: &ClusterStartupConfig,
-    provisional: &Arc<LocalState>,
-    tls_setup: Option<&TlsSetup>,
+    provisional: &LocalState,
+    peers: &SharedTransport,
 ) -> Result<StartupIncarnations, StartError> {
     let unusable = |source| data_dir_error(plan, source);
     let recorded = last_incarnation(&plan.data_dir).map_err(unusable)?;
     let used = last_incarnation(&control_store_path(plan)).map_err(unusable)?;
     let timeout = recorded.map_or(FIRST_START_PEER_QUERY_TIMEOUT, |_| QUICK_RPC_TIMEOUT);
-    let tls = tls_setup.map(|tls_setup| &tls_setup.tls);
-    let peers: SharedTransport = Arc::new(GrpcTransport::new(provisional, tls));
-    let reported = query_incarnations(provisional, &peers, timeout).await;
+    let reported = query_incarnations(provisional, peers, timeout).await;
     let now = provisional.clock.unix_millis() / 1_000;
     let skip = rand::random();
     let current =

@@ -132,8 +132,7 @@ pub enum ControlCommand {
         /// `true` if an operator confirmed the commit, `false` if the timeout expired.
         confirmed: bool,
     },
-    /// Raises the cluster version. Every member must support the new one: a build of version 13 cannot decode this
-    /// command.
+    /// Raises the cluster version. Every member must support the new one.
     RaiseClusterVersion(ClusterVersion),
 }
 

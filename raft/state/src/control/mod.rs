@@ -15,6 +15,7 @@ mod hashed;
 mod history;
 mod maintenance;
 mod members;
+mod older_snapshots;
 mod role_change;
 mod state;
 pub mod step_down;

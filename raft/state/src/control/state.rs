@@ -278,49 +278,30 @@ impl ControlState {
             convergences.digest(),
             annotations.digest(),
         ));
-        // At version 13 the result must equal that of a member without extensions.
-        if *cluster_version == ClusterVersion::V13 {
-            base
-        } else {
-            Checksum::of(&(base.0, cluster_version))
-        }
+        Checksum::of(&(base.0, cluster_version))
     }
 }
 
 const CLUSTER_VERSION_EXTENSION_TAG: u8 = 1;
-/// The snapshot format version used at cluster version 13, which has no extensions.
-const V13_SNAPSHOT_FORMAT: u8 = 9;
 
 impl VersionedEncoding for ControlState {
     const VERSION: u8 = 10;
 
-    fn format_version(&self) -> u8 {
-        if self.cluster_version == ClusterVersion::V13 {
-            V13_SNAPSHOT_FORMAT
-        } else {
-            Self::VERSION
-        }
-    }
-
     fn write_extensions(&self, out: &mut Vec<u8>) {
-        if self.cluster_version >= ClusterVersion::V14 {
-            let version = self.cluster_version.0.to_be_bytes();
-            extensions::write_field(out, CLUSTER_VERSION_EXTENSION_TAG, &version);
-        }
+        let version = self.cluster_version.0.to_be_bytes();
+        extensions::write_field(out, CLUSTER_VERSION_EXTENSION_TAG, &version);
     }
 
     fn read_extensions(&mut self, extensions: Extensions<'_>) -> Result<(), SnapshotError> {
         self.cluster_version = extensions
             .get(CLUSTER_VERSION_EXTENSION_TAG)
             .and_then(|bytes| Some(ClusterVersion(u32::from_be_bytes(bytes.try_into().ok()?))))
-            .filter(|version| *version >= ClusterVersion::V14)
+            .filter(|version| *version >= ClusterVersion::default())
             .ok_or(SnapshotError::Inconsistent("no valid cluster version"))?;
         Ok(())
     }
 
     fn decode_older(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
-        // No release wrote an older version.
-        (version == V13_SNAPSHOT_FORMAT)
-            .then(|| postcard::from_bytes(content).map_err(SnapshotError::Damaged))
+        super::older_snapshots::decode(version, content)
     }
 }
