@@ -9,8 +9,8 @@ const MAX_UNFOLDED_CHANGES = 4;
 export const changes = (list) => table({ Change: (it) => h("code", it.line), Disturbs: "disturbs" }, list, "No differences.");
 export const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 
-/** Who gains and who loses access. An older node sends no such list. */
-export function accessChanges(lines = []) {
+/** Who gains and who loses access. */
+export function accessChanges(lines) {
   const verb = (line) => line.match(/ (gain|lose)s? /)?.[1] ?? "other";
   const titles = { gain: "Access gained", lose: "Access lost", other: "Other effects" };
   return Object.entries(titles).map(([kind, title]) => notice(kind, title, lines.filter((it) => verb(it) === kind)));
@@ -62,7 +62,7 @@ export async function commit(base, change, done, reason = "") {
     kept,
     notice("warn", "Warnings", warnings.map((it) => it.replace(/^(\d+:\d+: )?warning: (authority )?/, ""))),
     preview.impact.map((it) => h("p", it)),
-    preview.access?.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
+    preview.access.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
     h("details", { open: preview.change_count <= MAX_UNFOLDED_CHANGES }, h("summary", counted(preview.change_count, "configuration change")), h("div.bounded", changes(preview.changes))),
     h("footer", form(
       go,

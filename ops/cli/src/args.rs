@@ -124,8 +124,7 @@ pub struct SessionsArgs {
     pub options: ShowOptions,
 }
 
-/// Validates an IP address or prefix and returns its text unchanged, because an older node accepts an address only
-/// without a prefix length.
+/// Validates an IP address or prefix and returns its text unchanged.
 fn address_or_prefix(text: &str) -> Result<String, &'static str> {
     let is_valid = text.parse::<IpAddr>().is_ok() || text.parse::<ipnet::IpNet>().is_ok();
     is_valid

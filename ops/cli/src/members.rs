@@ -63,7 +63,7 @@ pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failu
     match action {
         MembersAction::Token(args) => {
             wait_for_start(&args.options.socket, Duration::from_secs(args.wait.into())).await;
-            let (kind, life_s) = (args.kind.as_str().to_owned(), args.life.0.as_secs());
+            let (kind, life_s) = (args.kind.as_str().to_owned(), args.ttl.0.as_secs());
             send_request(action, InviteRequest { kind, life_s }).await
         }
         MembersAction::Revoke(args) => {
@@ -77,7 +77,7 @@ pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failu
         MembersAction::Replace(args) => {
             let request = ReplaceRequest {
                 name: args.name.clone(),
-                life_s: args.life.0.as_secs(),
+                life_s: args.ttl.0.as_secs(),
                 force: args.force,
             };
             send_request(action, request).await

@@ -24,7 +24,7 @@ use config::invitation::{Invitation, MAX_TOKEN_BYTES};
 use config::key_pair::PublicKey;
 use ipnet::IpNet;
 use proto::ops::{
-    CommitConfigReply, ConfigReply, ShowConfigCommittedRequest, ShowDhcpRequest, ShowPeersRequest,
+    CommitConfigReply, ConfigReply, ShowConfigCommittedRequest, ShowPeersRequest,
     ShowUplinksRequest,
 };
 use serde_json::{Map, Value};
@@ -122,14 +122,7 @@ async fn fetch_site(how: &CommitOptions) -> Result<(ConfigReply, Site), Failure>
 
 async fn fetch_uplink_addresses(client: &Client<'_>) -> Result<Vec<(Name, IpNet)>, Failure> {
     let parse = |name: &str, address: &str| Some((Name::from(name), address.parse().ok()?));
-    let Ok(reply) = client.call(ShowUplinksRequest {}).await else {
-        // A node of an earlier release lacks that call, and leases addresses only by DHCP.
-        let clients = client.call(ShowDhcpRequest {}).await?.clients;
-        return Ok(clients
-            .iter()
-            .filter_map(|it| parse(&it.interface, it.address()))
-            .collect());
-    };
+    let reply = client.call(ShowUplinksRequest {}).await?;
     let uplinks = reply.uplinks.iter();
     let addresses = uplinks.flat_map(|uplink| {
         uplink

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn join_token_is_shown_with_member_kind_and_expiry() {
-    let page = run_cluster_command("token --kind witness --life 15m")
+    let page = run_cluster_command("token --kind witness --ttl 15m")
         .await
         .unwrap();
     assert!(
@@ -106,21 +106,7 @@ fn usage_errors_of_init_join_and_token_name_the_expected_argument() {
     };
     assert!(missing("cluster init --cluster west").contains("--address"));
     assert!(missing("cluster join --address 198.18.0.2:7400").contains("--token"));
-    assert!(missing("cluster token --life 1y").contains("15m"));
-}
-
-#[test]
-fn token_lifetime_can_be_set_by_the_ttl_or_the_life_flag() {
-    for command in ["token", "replace a"] {
-        let parse = |option: &str| {
-            let words = format!("cluster {command} {option} 15m");
-            format!(
-                "{:?}",
-                ClusterCommandLine::try_parse_from(words.split(' ')).unwrap()
-            )
-        };
-        assert_eq!(parse("--ttl"), parse("--life"));
-    }
+    assert!(missing("cluster token --ttl 1y").contains("15m"));
 }
 
 #[tokio::test]

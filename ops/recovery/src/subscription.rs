@@ -89,15 +89,7 @@ impl Subscription {
 
     /// Resets the subscription after a move from the peer. It gets a new snapshot, because the nodes sample channel
     /// state at different times.
-    pub(crate) fn reset_after_handover(mut self, feeds: &ChannelStore) -> Self {
-        // Earlier releases have no log for these channels, so their subscriptions arrive with an empty cursor.
-        let was_a_state = matches!(
-            self.topic.channel,
-            Channel::Vrrp | Channel::Cluster | Channel::Interfaces
-        );
-        if was_a_state && self.cursor == Cursor::default() {
-            self.cursor = feeds.initial_cursor(self.topic.channel, false);
-        }
+    pub(crate) fn reset_after_handover(self, feeds: &ChannelStore) -> Self {
         Self {
             is_broken: self.is_broken || feeds.has_evicted_unread_entries(&self.cursor),
             wants_past: self.wants_past,

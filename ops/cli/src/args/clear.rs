@@ -15,10 +15,7 @@ pub enum ClearCommand {
     #[command(after_help = "Examples:\n  tandem clear stats")]
     Stats(RequestOptions),
     /// Remove ARP and IPv6 neighbor entries.
-    #[command(
-        visible_alias = "neighbors",
-        after_help = "Examples:\n  tandem clear arp\n  tandem clear arp --ip 203.0.113.10"
-    )]
+    #[command(after_help = "Examples:\n  tandem clear arp\n  tandem clear arp --ip 203.0.113.10")]
     Arp(ClearArpArgs),
     /// Reset BGP sessions. Both sides may withdraw their routes until a session is back.
     #[command(

@@ -78,7 +78,7 @@ pub struct CaptureArgs {
     #[arg(long)]
     pub(crate) text: bool,
     /// Write to this file instead of standard output.
-    #[arg(short, long, visible_alias = "output", value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
     /// Only this network-interface.
     #[arg(short, long, value_name = "NAME")]
@@ -129,13 +129,13 @@ pub(crate) struct EchoArgs {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SourceAndEgressArgs {
     /// Send from this router address.
-    #[arg(long, alias = "source", value_name = "IP")]
+    #[arg(long, value_name = "IP")]
     pub(crate) source_ip: Option<String>,
     /// Leave by this network-interface.
-    #[arg(long, alias = "interface", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) egress_interface: Option<String>,
     /// Use this next hop instead of a route.
-    #[arg(long, alias = "gateway", value_name = "IP")]
+    #[arg(long, value_name = "IP")]
     pub(crate) gateway_ip: Option<String>,
 }
 
@@ -152,12 +152,7 @@ pub struct PingArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ServicePingArgs {
     /// Address of the host.
-    #[arg(
-        long,
-        alias = "source",
-        value_name = "IP",
-        required_unless_present = "tenant"
-    )]
+    #[arg(long, value_name = "IP", required_unless_present = "tenant")]
     pub(crate) source_ip: Option<String>,
     /// Use an address from a connected subnet of this tenant.
     #[arg(long, value_name = "NAME")]
@@ -197,7 +192,7 @@ pub struct BundleArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ClearArpArgs {
     /// Only the entries of this address.
-    #[arg(long, alias = "address", value_name = "IP")]
+    #[arg(long, value_name = "IP")]
     pub(crate) ip: Option<String>,
     /// Only the entries of this network-interface.
     #[arg(long, value_name = "NAME")]

@@ -64,7 +64,7 @@ pub struct DeleteSessionsArgs {
     #[arg(long, value_name = "ID", alias = "by-id")]
     pub session_id: Option<String>,
     /// Only sessions of this service.
-    #[arg(long, value_name = "NAME", alias = "service-name")]
+    #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
     /// Only sessions of this source tenant.
     #[arg(long, value_name = "NAME")]

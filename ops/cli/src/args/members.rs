@@ -203,8 +203,8 @@ pub struct TokenArgs {
     #[arg(long, value_enum, default_value_t = MemberKindArg::Node)]
     pub kind: MemberKindArg,
     /// Token lifetime.
-    #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
-    pub life: Ttl,
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    pub ttl: Ttl,
     /// Wait this long for a node that is starting.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     pub wait: u32,
@@ -251,8 +251,8 @@ pub struct ReplaceArgs {
     #[arg(long)]
     pub force: bool,
     /// Token lifetime.
-    #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
-    pub life: Ttl,
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    pub ttl: Ttl,
     /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,

@@ -44,7 +44,7 @@ pub(super) async fn run_capture(
             None if output == OutputMode::Buffered => Box::new(&mut buffer),
             None => Box::new(io::stdout()),
         };
-        stream_capture(client, &started, sink, text, output).await
+        stream_capture(client, &started, sink, output).await
     };
     let copied = copy.await;
     if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
@@ -73,7 +73,6 @@ async fn stream_capture(
     client: &Client<'_>,
     started: &CaptureReply,
     mut sink: Box<dyn Write + Send + '_>,
-    expects_text: bool,
     output: OutputMode,
 ) -> Result<CaptureReply, Failure> {
     // A signal handler stays for the life of the process, and the interactive shell has one only for SIGINT.
@@ -100,12 +99,7 @@ async fn stream_capture(
                 reading.await?
             }
         };
-        let data = decode_base64(&reply.data)?;
-        if expects_text && data.contains(&0) {
-            let why = "the node runs an older build that captures only pcapng: use '--write FILE'";
-            return Err(Failure::command(why));
-        }
-        sink.write_all(&data)?;
+        sink.write_all(&decode_base64(&reply.data)?)?;
         sink.flush()?;
         if reply.done {
             return Ok(reply);

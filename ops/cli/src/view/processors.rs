@@ -24,16 +24,13 @@ impl View for ProcessorsReply {
         if let Some(average) = mean_utilization(&self.processors) {
             let _infallible = writeln!(text, "Average utilization {}", format_percent(average));
         }
-        // An older node reports no actors.
-        if !self.actors.is_empty() {
-            let table = TableBuilder::new(&self.actors)
-                .column("Actor", |it| &it.name)
-                .column("Events", |it| it.events)
-                .optional_column("Stalled for", |it| {
-                    it.stalled_for_ms.map(format_duration_ms)
-                });
-            text.extend(["\n", &table.render(options.rows)]);
-        }
+        let table = TableBuilder::new(&self.actors)
+            .column("Actor", |it| &it.name)
+            .column("Events", |it| it.events)
+            .optional_column("Stalled for", |it| {
+                it.stalled_for_ms.map(format_duration_ms)
+            });
+        text.extend(["\n", &table.render(options.rows)]);
         text
     }
 }
