@@ -1,10 +1,7 @@
 """Checks that features work under the restrictions of the systemd unit, and that removal keeps the data."""
 
-import re
-
 import network
 from pair import Pair, require, wait_for
-from qemu import CHECKOUT
 from topology import VIRTIO, WAN, WITNESS, configuration
 
 
@@ -65,32 +62,6 @@ def snmp(pair: Pair) -> None:
         wait_for("the interface counters", lambda: "Counter64" in network.shell(walk, *pair.chroot(VIRTIO.host)))
         require("snmpd" in pair.a.shell("ps -u nobody -o comm="), "snmpd has kept its privileges")
     pair.a.shell("systemctl stop snmpd")
-
-
-def wireguard(pair: Pair) -> None:
-    """The WireGuard hook recipe works with the kernel's driver: a role hook, a host service and a host interface."""
-    gateway_key, gateway_public, client_key, client_public = network.shell(
-        'for _ in 1 2; do key=$(wg genkey); echo "$key"; wg pubkey <<<"$key"; done'
-    ).split()
-    recipe = (CHECKOUT / "integration/tests/interop/gateway/local_services/wireguard_hook.md").read_text()
-    blocks = dict(re.findall(r"```(\w*)\n(.*?)```", recipe, re.DOTALL))
-    tunnel = blocks["ini"].replace("GATEWAY_PRIVATE_KEY", gateway_key).replace("CLIENT_PUBLIC_KEY", client_public)
-    # On an emulated CPU, wg-quick can take longer than a hook's default limit.
-    blocks["toml"] += "timeout-ms = 60000\n"
-    for name, text in (("wg0.conf", tunnel), ("wireguard-hook", blocks["sh"]), ("hook.toml", blocks["toml"])):
-        (pair.guest.share / name).write_text(text)
-    router = blocks["conf"].replace("192.0.2.0", VIRTIO.address(4, 0))
-    node_b = router[router.index("config authority router pair node a") :].replace("node a", "node b")
-    WAN.host.shell(f"""
-        wireguard-go wg0 &>/dev/null
-        wg set wg0 private-key <(echo {client_key}) peer {gateway_public} \\
-            endpoint {WAN.address(4, 1)}:51820 allowed-ips 0.0.0.0/0
-        ip address add 198.19.1.2/24 dev wg0
-        ip link set wg0 up""")
-    pair.a.shell("install -m 600 wg0.conf /etc/wireguard; install wireguard-hook /etc/tandem")
-    with pair.configured(router + node_b), pair.restarted("$r hook.toml"):
-        wait_for("a reply through the tunnel", lambda: WAN.host.shell(f"ping -c 1 -I wg0 {VIRTIO.address(4, 10)}"))
-    WAN.host.shell("ip link delete wg0")
 
 
 def address_hook(pair: Pair) -> None:

@@ -1,4 +1,4 @@
-"""websocket-api.md 14, C-65: one node runs the first release."""
+"""websocket-api.md 14, C-65: one node runs the last release."""
 
 import time
 from asyncio import to_thread
@@ -11,8 +11,7 @@ STATES = [{"channel": "vrrp", "query": {}}, {"channel": "alarms", "query": {}}]
 
 
 def events(node):
-    """The node's events without `revision`, a key that the first release lacks."""
-    return [{key: value for key, value in it.items() if key != "revision"} for it in lab.get(node, "/events")["events"]]
+    return lab.get(node, "/events")["events"]
 
 
 async def c65_sessions_and_the_log_pass_between_two_versions():

@@ -22,23 +22,21 @@ pub struct Release {
     pub cluster_version: ClusterVersion,
 }
 
-/// The first release.
+/// The first release, whose data still opens.
 pub const FIRST_RELEASE: Release = Release {
     git_commit: "3e872bf7",
-    cluster_version: ClusterVersion::V13,
+    cluster_version: ClusterVersion(13),
 };
-/// The second release, which added backups and DHCP.
+/// The second release, whose data and backups still open.
 pub const SECOND_RELEASE: Release = Release {
     git_commit: "dae33d6f",
-    cluster_version: ClusterVersion::V16,
+    cluster_version: ClusterVersion(16),
 };
-/// The third release, 0.2.0, which added firewall rules, tunnels and key pairs.
+/// Release 0.2.0. Only its binary runs beside the current build; `.ci/run` builds it.
 pub const THIRD_RELEASE: Release = Release {
     git_commit: "5876670c",
     cluster_version: ClusterVersion::V17,
 };
-/// All releases, oldest first. `.ci/run` has the same list.
-pub const ALL_RELEASES: [Release; 3] = [FIRST_RELEASE, SECOND_RELEASE, THIRD_RELEASE];
 
 impl Release {
     /// The path of the released binary.
@@ -64,18 +62,11 @@ impl Release {
     }
 }
 
-/// The lines of every release's golden file `name` that are missing from `current`.
+/// The lines of the last release's golden file `name` that are missing from `current`.
 pub fn missing_golden_lines(name: &str, current: &BTreeSet<String>) -> Result<BTreeSet<String>> {
-    let mut missing = BTreeSet::new();
-    for release in ALL_RELEASES {
-        let text = fs::read_to_string(release.golden_path(name))?;
-        missing.extend(
-            text.lines()
-                .filter(|it| !current.contains(*it))
-                .map(str::to_owned),
-        );
-    }
-    Ok(missing)
+    let text = fs::read_to_string(THIRD_RELEASE.golden_path(name))?;
+    let missing = text.lines().filter(|it| !current.contains(*it));
+    Ok(missing.map(str::to_owned).collect())
 }
 
 /// Reads all files below `directory` recursively, keyed by path.

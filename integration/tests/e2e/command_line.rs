@@ -1,4 +1,4 @@
-//! The exit codes and `node.toml` keys of the releases, as observed by running their binaries.
+//! The exit codes and `node.toml` keys of the last release, as observed by running its binary.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,9 +6,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
 use integration::consensus::CliOutput;
-use integration::release::{
-    FIRST_RELEASE, Release, SECOND_RELEASE, THIRD_RELEASE, missing_golden_lines,
-};
+use integration::release::{THIRD_RELEASE, missing_golden_lines};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -18,18 +16,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(released_exit_codes_and_node_toml_keys_are_unchanged),
-    Case::new("golden_cli_file_matches_release_3e872bf7", |it| {
-        check_golden_file(it, FIRST_RELEASE)
-    })
-    .mark_as_slow(),
-    Case::new("golden_cli_file_matches_release_dae33d6f", |it| {
-        check_golden_file(it, SECOND_RELEASE)
-    })
-    .mark_as_slow(),
-    Case::new("golden_cli_file_matches_release_5876670c", |it| {
-        check_golden_file(it, THIRD_RELEASE)
-    })
-    .mark_as_slow(),
+    case!(golden_cli_file_matches_release_5876670c).mark_as_slow(),
 ];
 
 const GOLDEN_FILE: &str = "command-line-*.txt";
@@ -81,7 +68,8 @@ fn released_exit_codes_and_node_toml_keys_are_unchanged(sandbox: &Sandbox) -> Re
     Ok(())
 }
 
-fn check_golden_file(sandbox: &Sandbox, release: Release) -> Result<()> {
+fn golden_cli_file_matches_release_5876670c(sandbox: &Sandbox) -> Result<()> {
+    let release = THIRD_RELEASE;
     let lines = list_exit_codes_and_toml_keys(sandbox, &release.binary_path()?)?;
     let text: String = lines.iter().flat_map(|it| [it, "\n"]).collect();
     fs::write(

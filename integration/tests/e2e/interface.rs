@@ -1,4 +1,4 @@
-//! The public interface of the releases. Items may be added, and none may disappear or change.
+//! The public interface of the last release. Items may be added, and disappear only with a step in the changelog.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,9 +18,12 @@ pub(crate) const CASES: &[Case] = &[case!(
     released_cli_api_and_config_interface_is_still_present
 )];
 
+/// The flags and settings that were removed since the last release.
+const REMOVED: [&str; 2] = ["--life", "keep-node-certificate"];
+
 type PublicInterfaceNames = BTreeSet<String>;
 
-/// Checks that every command, API item and name of the releases still exists. Also writes the current list to the file
+/// Checks that every command, API item and name of the release still exists. Also writes the current list to the file
 /// `TANDEM_INTERFACE_OUTPUT`, if set.
 fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -35,6 +38,11 @@ fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result
         )?;
     }
     let mut missing = missing_golden_lines("interface-*.txt", &items)?;
+    let changelog = std::fs::read_to_string(root.join("CHANGELOG.md"))?;
+    for name in REMOVED {
+        ensure!(changelog.contains(name), "the changelog omits {name}");
+        missing.retain(|item| !item.split(' ').any(|word| word == name));
+    }
     // The help text does not list hidden aliases, but the parser accepts them.
     missing.retain(|item| {
         item.strip_prefix("command ")

@@ -1,10 +1,10 @@
-//! Rolling upgrades from the binary of each release, under translated TCP and UDP traffic.
+//! Rolling upgrades from the binary of the last release, under translated TCP and UDP traffic.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, THIRD_RELEASE};
+use integration::release::THIRD_RELEASE;
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -23,65 +23,22 @@ pub(crate) const CASES: &[Case] = &[
     case!(restarted_standby_can_take_over_as_soon_as_show_ha_reports_full_redundancy)
         .mark_as_slow(),
     Case::new(
-        "upgrade_from_3e872bf7_with_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Witness),
-    )
-    .mark_as_slow()
-    .run_alone(),
-    Case::new(
-        "upgrade_from_3e872bf7_without_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Freeze),
-    )
-    .mark_as_slow()
-    .run_alone(),
-    Case::new(
-        "upgrade_from_dae33d6f_with_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Witness),
-    )
-    .mark_as_slow()
-    .run_alone(),
-    Case::new(
-        "upgrade_from_dae33d6f_without_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Freeze),
-    )
-    .mark_as_slow()
-    .run_alone(),
-    Case::new(
         "upgrade_from_5876670c_with_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, THIRD_RELEASE, QuorumMode::Witness),
+        |it| check_rolling_upgrade(it, QuorumMode::Witness),
     )
     .mark_as_slow()
     .run_alone(),
     Case::new(
         "upgrade_from_5876670c_without_a_witness_keeps_connections",
-        |it| check_rolling_upgrade(it, THIRD_RELEASE, QuorumMode::Freeze),
+        |it| check_rolling_upgrade(it, QuorumMode::Freeze),
     )
     .mark_as_slow()
     .run_alone(),
-    Case::new("ha_link_flaps_cause_no_failover_beside_3e872bf7", |it| {
-        check_ha_link_flaps_with_release(it, &FIRST_RELEASE.binary_path()?)
-    })
-    .mark_as_slow(),
-    Case::new("ha_link_flaps_cause_no_failover_beside_dae33d6f", |it| {
-        check_ha_link_flaps_with_release(it, &SECOND_RELEASE.binary_path()?)
-    })
-    .mark_as_slow(),
     Case::new("ha_link_flaps_cause_no_failover_beside_5876670c", |it| {
         check_ha_link_flaps_with_release(it, &THIRD_RELEASE.binary_path()?)
     })
     .mark_as_slow(),
-    Case::new("certificates_rotate_during_upgrade_from_3e872bf7", |it| {
-        check_certificate_rotation(it, FIRST_RELEASE)
-    })
-    .mark_as_slow(),
-    Case::new("certificates_rotate_during_upgrade_from_dae33d6f", |it| {
-        check_certificate_rotation(it, SECOND_RELEASE)
-    })
-    .mark_as_slow(),
-    Case::new("certificates_rotate_during_upgrade_from_5876670c", |it| {
-        check_certificate_rotation(it, THIRD_RELEASE)
-    })
-    .mark_as_slow(),
+    case!(certificates_rotate_during_upgrade_from_5876670c).mark_as_slow(),
     Case::new(
         "upgrade_completes_if_node_a_is_killed_during_finalization",
         |it| check_kill_during_upgrade_finalize(it, Member::Node(Side::A)),
@@ -123,12 +80,8 @@ fn restarted_standby_can_take_over_as_soon_as_show_ha_reports_full_redundancy(
         .expect_success("is active")
 }
 
-fn check_rolling_upgrade(
-    sandbox: &Sandbox,
-    release: Release,
-    quorum_mode: QuorumMode,
-) -> Result<()> {
-    let (mut pair, first, mut load) = start_pair_on_release(sandbox, release, quorum_mode)?;
+fn check_rolling_upgrade(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Result<()> {
+    let (mut pair, first, mut load) = start_pair_on_release(sandbox, quorum_mode)?;
     let second = first.other();
     let probe = UdpProbe::start(
         &pair.network.client,
@@ -137,22 +90,20 @@ fn check_rolling_upgrade(
     )?;
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
-    if release == FIRST_RELEASE {
-        pair.run_cli(first, FINALIZE_UPGRADE_ARGS)?
-            .expect_exit(1, &["older build"])?;
-    }
     restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
-    expect_finalize_blocked_by(&pair, second, release, Member::Node(first))?;
+    expect_finalize_blocked_by(&pair, second, Member::Node(first))?;
     switch_over(&mut pair, first, &mut load)?;
     pair.commit_settings(second, &["tenant mixed-builds"])?;
-    check_setting_needs_cluster_v15(&pair, second, release)?;
+    let newer = "config authority host printer mac-address 02:00:00:00:00:01";
+    pair.run_cli(second, &["shell", newer, "commit"])?
+        .expect_exit(1, &["needs cluster version 18"])?;
 
     // Roll back, onto the store that the new build has written.
     switch_over(&mut pair, second, &mut load)?;
     restart_with_binary(
         &mut pair,
         Member::Node(second),
-        &release.binary_path()?,
+        &THIRD_RELEASE.binary_path()?,
         &mut load,
     )?;
     switch_over(&mut pair, first, &mut load)?;
@@ -162,10 +113,10 @@ fn check_rolling_upgrade(
     switch_over(&mut pair, second, &mut load)?;
     restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
     if quorum_mode == QuorumMode::Witness {
-        expect_finalize_blocked_by(&pair, first, release, Member::Witness)?;
+        expect_finalize_blocked_by(&pair, first, Member::Witness)?;
         restart_with_binary(&mut pair, Member::Witness, TANDEM_BINARY, &mut load)?;
     }
-    pair.wait_for_cluster_version(release.cluster_version)?;
+    pair.wait_for_cluster_version(THIRD_RELEASE.cluster_version)?;
     pair.run_cli(first, FINALIZE_UPGRADE_ARGS)?
         .expect_success("No upgrade is in progress")?;
     switch_over(&mut pair, first, &mut load)?;
@@ -185,9 +136,9 @@ fn check_rolling_upgrade(
     Ok(())
 }
 
-/// Checks that both nodes can rotate their certificates at each step of an upgrade from `release` and of a rollback.
-fn check_certificate_rotation(sandbox: &Sandbox, release: Release) -> Result<()> {
-    let old = release.binary_path()?;
+/// Checks that both nodes can rotate their certificates at each step of an upgrade and of a rollback.
+fn certificates_rotate_during_upgrade_from_5876670c(sandbox: &Sandbox) -> Result<()> {
+    let old = THIRD_RELEASE.binary_path()?;
     let mut pair = Pair::bootstrap_first_node(sandbox, &old)?;
     pair.join_second_node()?;
     let mut load = TrafficLoad::start(&pair, 5)?;
@@ -209,8 +160,7 @@ fn check_certificate_rotation(sandbox: &Sandbox, release: Release) -> Result<()>
 /// Kills `victim` as soon as any member stores the new cluster version, and checks that the upgrade can still be
 /// finalized.
 fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Result<()> {
-    let (mut pair, active, mut load) =
-        start_pair_on_release(sandbox, FIRST_RELEASE, QuorumMode::Witness)?;
+    let (mut pair, active, mut load) = start_pair_on_release(sandbox, QuorumMode::Witness)?;
     let records = pair.config_history_and_events(active)?;
     for member in Member::ALL {
         restart_with_binary(&mut pair, member, TANDEM_BINARY, &mut load)?;
@@ -223,7 +173,9 @@ fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Resu
         .spawn()?;
     let markers = Member::ALL.map(|it| pair.member_dir(it).join("data/control/cluster-version"));
     let deadline = wait::monotonic_now() + wait::WAIT_TIMEOUT;
-    while !markers.iter().any(|it| it.exists()) {
+    let raised = format!("{}\n", ClusterVersion::NEWEST_SUPPORTED);
+    let is_raised = |marker| std::fs::read_to_string(marker).is_ok_and(|it| it == raised);
+    while !markers.iter().any(is_raised) {
         ensure!(
             wait::monotonic_now() < deadline,
             "finalization did not begin"
@@ -242,40 +194,18 @@ fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Resu
     check_data_survives_full_restart(&mut pair, QuorumMode::Witness, &records)
 }
 
-/// Checks that `cluster upgrade finalize` is refused and names the member `old`, which still runs `release`, unless
-/// that release has the newest cluster version.
-fn expect_finalize_blocked_by(
-    pair: &Pair,
-    side: Side,
-    release: Release,
-    old: Member,
-) -> Result<()> {
-    let printed = pair.run_cli(side, FINALIZE_UPGRADE_ARGS)?;
-    if release.cluster_version == ClusterVersion::NEWEST_SUPPORTED {
-        return printed.expect_success("No upgrade is in progress");
-    }
-    printed.expect_exit(1, &[&format!("upgrade member {}", old.name())])
-}
-
-/// Commits a setting of cluster version 15 in a mixed-version cluster, and checks that it is accepted only if `release`
-/// supports it.
-fn check_setting_needs_cluster_v15(pair: &Pair, side: Side, release: Release) -> Result<()> {
-    let setting = "config authority router pair sessions max-sessions 5000";
-    let printed = pair.run_cli(side, &["shell", setting, "commit"])?;
-    if release.cluster_version < ClusterVersion::V15 {
-        return printed.expect_exit(1, &["needs cluster version 15"]);
-    }
-    printed.expect_success("is committed")
+fn expect_finalize_blocked_by(pair: &Pair, side: Side, old: Member) -> Result<()> {
+    pair.run_cli(side, FINALIZE_UPGRADE_ARGS)?
+        .expect_exit(1, &[&format!("upgrade member {}", old.name())])
 }
 
 fn start_pair_on_release(
     sandbox: &Sandbox,
-    release: Release,
     quorum_mode: QuorumMode,
 ) -> Result<(Pair, Side, TrafficLoad)> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        &release.binary_path()?,
+        &THIRD_RELEASE.binary_path()?,
         PairOptions {
             quorum_mode,
             ..PairOptions::default()

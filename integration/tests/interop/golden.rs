@@ -23,6 +23,7 @@ use lab::topology::{QuorumMode, Side};
 use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use types::ClusterVersion;
 
 use crate::TANDEM_BINARY;
 use crate::dhcp::programs::{Dhclient, start_dnsmasq};
@@ -48,11 +49,6 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("backup_of_release_5876670c_can_be_restored", |it| {
         check_backup_restores(it, &THIRD_RELEASE.golden_path(DATA_ARCHIVE_NAME))
     }),
-    Case::new(
-        "freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable",
-        |it| record_and_load_release_data(it, SECOND_RELEASE),
-    )
-    .mark_as_slow(),
     Case::new(
         "freshly_recorded_files_and_backup_of_release_5876670c_are_usable",
         |it| record_and_load_release_data(it, THIRD_RELEASE),
@@ -212,6 +208,7 @@ fn check_release_data_loads(sandbox: &Sandbox, release: Release, archive: &Path)
         })?;
     }
     pair.wait_for_normal_quorum_on_both()?;
+    pair.wait_for_cluster_version(ClusterVersion::OLDEST_SUPPORTED)?;
     pair.expect_no_damaged_or_old_store()?;
     pair.wait_for_config_and_events(&expected.records)?;
     let active = pair.wait_until_ready()?;
@@ -240,6 +237,7 @@ fn check_backup_restores(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.start(member)?;
     }
     ensure!(pair.wait_for_same_config()? == expected.configuration);
+    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     pair.wait_for_normal_quorum_on_both().map(drop)
 }
 
@@ -278,11 +276,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
         "{leases:?}"
     );
     wait_for_leases(&pair, Side::B, &leases, 0)?;
-    let sets = if release == THIRD_RELEASE {
-        commit_policy_with_block_list(&pair)?
-    } else {
-        Vec::new()
-    };
+    let sets = commit_policy_with_block_list(&pair)?;
     let (configuration, records) = (
         pair.running_config(Side::A)?,
         pair.config_history_and_events(Side::A)?,

@@ -237,7 +237,7 @@ fn start_pair_for_script(
     // The earlier release can join only a cluster that still runs at its cluster version.
     let mut pair = api::start_api_pair_in_quorum_mode(
         sandbox,
-        &release::FIRST_RELEASE.binary_path()?,
+        &release::THIRD_RELEASE.binary_path()?,
         quorum_mode,
         lines,
     )?;
@@ -272,7 +272,7 @@ fn execute_command_from_script(
             pair.start_with_command(member, command)?;
         }
         ("start-previous", _) => {
-            pair.start_with_command(member, Command::new(release::FIRST_RELEASE.binary_path()?))?;
+            pair.start_with_command(member, Command::new(release::THIRD_RELEASE.binary_path()?))?;
         }
         ("hasten", Member::Witness) => {
             *fast_clock = Some(SimulatedClockApiServer::start(

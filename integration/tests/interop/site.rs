@@ -85,10 +85,7 @@ use scripted::{
 use soak::{soak_of_the_broadband_site, soak_of_the_extended_site};
 pub(crate) use timeline::{elapsed_since, log_event};
 pub(crate) use topology::{Dnsmasq, HOST_DEVICE, connect_to_bridge, new_host};
-use upgrade::{
-    upgrade_from_5876670c_keeps_connections_and_leases,
-    upgrade_from_dae33d6f_keeps_connections_and_leases,
-};
+use upgrade::upgrade_from_5876670c_keeps_connections_and_leases;
 
 /// The time limit of cases whose length an environment variable sets.
 const LONG_CASE_TIMEOUT: Duration = Duration::from_hours(1);
@@ -100,7 +97,6 @@ pub(crate) const CASES: &[Case] = &[
     case!(soak_of_the_broadband_site)
         .mark_as_slow()
         .with_timeout(LONG_CASE_TIMEOUT.saturating_mul(2)),
-    case!(upgrade_from_dae33d6f_keeps_connections_and_leases).mark_as_slow(),
     case!(upgrade_from_5876670c_keeps_connections_and_leases).mark_as_slow(),
     case!(dead_provider_causes_no_failover)
         .mark_as_slow()

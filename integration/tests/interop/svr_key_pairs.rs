@@ -1,7 +1,7 @@
 //! Peers with key pairs, and a released build as the peer with a shared key.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::release::SECOND_RELEASE;
+use integration::release::THIRD_RELEASE;
 use integration::reply::{array_field, string_field};
 use integration::svr::SvrSites;
 use integration::{sockets, wait};
@@ -18,7 +18,7 @@ use crate::svr_peers::run_program_with_argument;
 
 pub(crate) const CASES: &[Case] = &[
     case!(key_pair_sessions_survive_a_takeover_and_end_with_the_key),
-    case!(second_release_is_a_peer_with_a_shared_key).mark_as_slow(),
+    case!(last_release_is_a_peer_with_a_shared_key).mark_as_slow(),
 ];
 
 fn start_behind_nat(sandbox: &Sandbox, options: SvrOptions) -> Result<SvrSites> {
@@ -102,14 +102,14 @@ fn key_pair_sessions_survive_a_takeover_and_end_with_the_key(sandbox: &Sandbox) 
     })
 }
 
-fn second_release_is_a_peer_with_a_shared_key(sandbox: &Sandbox) -> Result<()> {
+fn last_release_is_a_peer_with_a_shared_key(sandbox: &Sandbox) -> Result<()> {
     let options = SvrOptions {
         encrypted: true,
         ..SvrOptions::default()
     };
     let mut sites = start_behind_nat(sandbox, options)?;
     sites.hub.kill_and_delete_data()?;
-    sites.hub.set_program(SECOND_RELEASE.binary_path()?.into());
+    sites.hub.set_program(THIRD_RELEASE.binary_path()?.into());
     sites.hub.start()?;
     wait::until_true("the paths of the released hub", || {
         let reply = sites.hub.observer().show("peers")?;

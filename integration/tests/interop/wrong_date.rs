@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::release::SECOND_RELEASE;
+use integration::release::THIRD_RELEASE;
 use integration::reply::{array_field, u64_field};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::wall_clock::now_unix_s;
@@ -23,8 +23,8 @@ pub(crate) const CASES: &[Case] = &[
         check_future_dated_certs_work(it, TANDEM_BINARY)
     }),
     Case::new(
-        "postdated_certificates_of_dae33d6f_survive_the_upgrade",
-        |it| check_future_dated_certs_work(it, &SECOND_RELEASE.binary_path()?),
+        "postdated_certificates_of_5876670c_survive_the_upgrade",
+        |it| check_future_dated_certs_work(it, &THIRD_RELEASE.binary_path()?),
     )
     .mark_as_slow(),
     case!(sessions_fail_over_between_nodes_whose_clocks_differ_by_decades),

@@ -1,9 +1,9 @@
 //! Router advertisements, host services, host interfaces and hooks, with Linux and its usual programs as clients.
 
 mod hooks;
+mod host_interface;
 pub(super) mod host_service;
 mod slaac;
-mod wireguard;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, wait};
@@ -18,15 +18,15 @@ use hooks::{
     a_hook_with_a_user_inherits_no_privileges,
     role_change_hooks_run_in_order_and_never_delay_a_takeover,
 };
+use host_interface::host_interface_connects_linux_to_the_router_while_the_node_runs;
 use host_service::{
     host_service_port_is_reachable_only_if_its_access_policy_allows,
     ssh_and_https_on_the_virtual_address_follow_the_active_node,
 };
 use slaac::slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers;
-use wireguard::documented_wireguard_setup_survives_a_node_failure;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(documented_wireguard_setup_survives_a_node_failure),
+    case!(host_interface_connects_linux_to_the_router_while_the_node_runs),
     case!(slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers),
     case!(ssh_and_https_on_the_virtual_address_follow_the_active_node),
     case!(host_service_port_is_reachable_only_if_its_access_policy_allows),

@@ -1,9 +1,9 @@
-//! A rolling upgrade of a whole site. The first release has no DHCP, so only the suite `e2e upgrade` covers it.
+//! A rolling upgrade of a whole site.
 
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use integration::release::{Release, SECOND_RELEASE, THIRD_RELEASE};
+use integration::release::THIRD_RELEASE;
 use integration::reply::{array_field, string_field};
 use integration::show::show_json;
 use lab::cluster::Member;
@@ -15,20 +15,12 @@ use super::faults::NodeFault;
 use super::layout::{SiteLayout, SiteSpec};
 use super::run::{STEP_TIMEOUT, SiteRun};
 
-pub(super) fn upgrade_from_dae33d6f_keeps_connections_and_leases(sandbox: &Sandbox) -> Result<()> {
-    check_rolling_upgrade(sandbox, SECOND_RELEASE, SiteLayout::Setup)
-}
-
-pub(super) fn upgrade_from_5876670c_keeps_connections_and_leases(sandbox: &Sandbox) -> Result<()> {
-    check_rolling_upgrade(sandbox, THIRD_RELEASE, SiteLayout::Extended)
-}
-
 /// Follows the manual's procedure. Throughout, no long-lived connection may end, and both nodes must keep a lease that
 /// its host never renews.
-fn check_rolling_upgrade(sandbox: &Sandbox, release: Release, layout: SiteLayout) -> Result<()> {
+pub(super) fn upgrade_from_5876670c_keeps_connections_and_leases(sandbox: &Sandbox) -> Result<()> {
     let site = SiteSpec {
-        release: Some(release),
-        ..SiteSpec::new(layout).with_witness()
+        release: Some(THIRD_RELEASE),
+        ..SiteSpec::new(SiteLayout::Extended).with_witness()
     };
     SiteRun::build_and_run(sandbox, site, |run| {
         let topology = &run.cluster.topology;
