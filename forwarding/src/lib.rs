@@ -27,7 +27,6 @@
 //! | `shaping` | The kernel's queues for shaped uplinks |
 //! | `state` | Per-shard and shared state |
 //! | `pipeline` | Per-packet stages |
-//! | `analysis` | Computes which flows a plan allows, offline |
 //! | `shard` | Runs the pipeline and background work on one session table |
 //! | `worker` | Packet threads (session processors) and the neighbour actor |
 //! | `control` | Startup, reconfiguration and [`Handle`] |
@@ -38,7 +37,6 @@
 //! [`types::DropReason`]. The crate is independent of VRRP and Raft: workers load the epoch gate
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 
-pub mod analysis;
 mod control;
 mod diagnostics;
 mod fabric;
@@ -53,6 +51,14 @@ pub mod shard;
 pub mod state;
 pub mod stats;
 mod worker;
+
+/// The forwarding decision, for evaluating a plan offline.
+pub mod decision {
+    pub use crate::pipeline::{
+        DestinationNatMatch, ForwardingDecider, RevalidationResult, ServiceAndEgress, SessionPath,
+        hides_direction, ingress_of,
+    };
+}
 
 pub use control::capture::{Capture, CaptureError, CaptureStatus};
 pub use control::fabric::FabricHandle;

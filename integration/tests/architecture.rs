@@ -57,6 +57,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "xdp",
         ],
     ),
+    ("review", &["types", "session", "fib", "forwarding"]),
     ("vrrp", &["types", "wire", "bfd", "vrrp-machine", "runtime"]),
     (
         "raft",

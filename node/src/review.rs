@@ -16,7 +16,7 @@ mod tunnels;
 
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
 use config::{Problem, Valid};
-use forwarding::analysis::{
+use review::analysis::{
     AccessChange, AnalysisInput, Assertion, AssertionResult, ChangeKind, DeliveryTarget,
     ExpectedDelivery, FlowFormatter, PolicyAnalyzer, PolicyFinding, Reachability,
 };
@@ -28,7 +28,7 @@ pub(crate) use egress::lease_conflicts;
 use sites::AddressPlaceholders;
 
 /// The maximum number of access changes, and of warnings, that a configuration review lists.
-const MAX_LISTED_ITEMS: usize = forwarding::analysis::MAX_LISTED_CHANGES;
+const MAX_LISTED_ITEMS: usize = review::analysis::MAX_LISTED_CHANGES;
 /// The number of access changes of one kind that the review examines. Several can have the same sentence.
 const MAX_EXAMINED_CHANGES: usize = 2 * MAX_LISTED_ITEMS;
 const UNKNOWN_CHANGES: &str =

@@ -6,7 +6,7 @@ use types::Giid;
 
 use crate::control::handle::Handle;
 use crate::model::plan::Interface;
-use crate::pipeline::{ForwardingDecider, PeerContext};
+use crate::pipeline::ForwardingDecider;
 
 impl Handle {
     /// The address from which the tunnel with the inner interface `giid` should now reach `remote`, in either role. An
@@ -16,12 +16,7 @@ impl Handle {
     pub fn tunnel_source_address(&self, giid: Giid, remote: IpAddr) -> Option<IpAddr> {
         let (live, routing) = (self.0.running_plan.load(), self.0.shared.routing.load());
         let tunnel = live.topology.tunnels().find(|it| it.plan.inner == giid)?;
-        let decider = ForwardingDecider {
-            links: crate::pipeline::Links::UNKNOWN,
-            topology: &live.topology,
-            routing: &routing,
-            peers: PeerContext::UNKNOWN,
-        };
+        let decider = ForwardingDecider::offline(&live.topology, &routing);
         Some(decider.preferred_tunnel_path(tunnel.plan, remote)?.source)
     }
 

@@ -413,11 +413,13 @@ impl Topology {
         interface.plan.is_source_nat_enabled || self.plan.policy.nat().has_pool(interface.plan.giid)
     }
 
-    pub(crate) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
+    /// The addresses of the interfaces and of the dynamic NAT pools.
+    pub fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.addresses.keys().copied()
     }
 
-    pub(crate) fn broadcast_addresses(&self) -> impl Iterator<Item = IpAddr> {
+    /// The directed broadcast addresses of the connected subnets.
+    pub fn broadcast_addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.broadcasts.iter().copied().map(IpAddr::V4)
     }
 

@@ -49,7 +49,7 @@ impl TunnelPlan {
     ];
 
     /// The local protocols and ports. ESP has port 0.
-    pub(crate) fn ports(&self) -> impl Iterator<Item = (Protocol, u16)> {
+    pub fn ports(&self) -> impl Iterator<Item = (Protocol, u16)> {
         let (udp, esp) = match &self.transport {
             TunnelTransport::WireGuard { port, .. } => (core::slice::from_ref(port), None),
             TunnelTransport::Ipsec { .. } => (IKE_PORTS.as_slice(), Some((Protocol::ESP, 0))),
@@ -61,7 +61,8 @@ impl TunnelPlan {
         self.ports().any(|it| it == (protocol, port))
     }
 
-    pub(crate) fn may_use(&self, interface: &InterfacePlan) -> bool {
+    /// Whether `interface` may carry the encrypted packets.
+    pub fn may_use(&self, interface: &InterfacePlan) -> bool {
         let uplinks = self.uplinks.as_ref();
         !interface.encapsulation.is_point_to_point()
             && uplinks.is_none_or(|it| it.contains(&interface.giid))
@@ -75,7 +76,7 @@ impl TunnelPlan {
     }
 
     /// The only addresses that the tunnel exchanges packets with; `None` if it accepts any.
-    pub(crate) fn remote_addresses(&self) -> Option<&[IpAddr]> {
+    pub fn remote_addresses(&self) -> Option<&[IpAddr]> {
         match &self.transport {
             TunnelTransport::WireGuard { .. } => None,
             TunnelTransport::Ipsec {
@@ -96,9 +97,10 @@ impl TunnelPlan {
 
 /// A tunnel with its outer link: the hidden interface between the data plane and the sockets of the VPN program.
 #[derive(Clone, Copy)]
-pub(crate) struct Tunnel<'a> {
+pub struct Tunnel<'a> {
     pub(crate) link: &'a Interface,
-    pub(crate) plan: &'a TunnelPlan,
+    /// The settings for the encrypted packets.
+    pub plan: &'a TunnelPlan,
 }
 
 impl<'a> Tunnel<'a> {
@@ -110,7 +112,8 @@ impl<'a> Tunnel<'a> {
 }
 
 impl Topology {
-    pub(crate) fn tunnels(&self) -> impl Iterator<Item = Tunnel<'_>> {
+    /// The tunnels that have an outer link.
+    pub fn tunnels(&self) -> impl Iterator<Item = Tunnel<'_>> {
         let links = self.outer_links.iter();
         links.filter_map(|it| Tunnel::of_link(self.interface(*it)?))
     }
@@ -126,7 +129,7 @@ impl Topology {
     }
 
     /// Whether the ports of `tunnel` are open on `address`. They never are on a utility, pool or link-local address.
-    pub(crate) fn is_tunnel_address(&self, tunnel: &TunnelPlan, address: IpAddr) -> bool {
+    pub fn is_tunnel_address(&self, tunnel: &TunnelPlan, address: IpAddr) -> bool {
         let home = self.interface_with_address(address).map(|it| &it.plan);
         home.is_some_and(|home| {
             let has_uplink = tunnel.uplinks.as_ref().is_none_or(|it| !it.is_empty());

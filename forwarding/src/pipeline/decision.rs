@@ -19,14 +19,16 @@ use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 use super::peer_choice::PeerContext;
 use crate::model::plan::{Interface, OwnAddress, Topology};
 use crate::model::routing::Routing;
+use crate::neighbors::table::NeighborMap;
 use crate::state::env::BatchEnv;
 
+/// Decides flows by a plan and its routes.
 #[derive(Clone, Copy)]
-pub(crate) struct ForwardingDecider<'a> {
-    pub(crate) links: super::Links<'a>,
-    pub(crate) topology: &'a Topology,
-    pub(crate) routing: &'a Routing,
-    pub(crate) peers: PeerContext<'a>,
+pub struct ForwardingDecider<'a> {
+    pub(super) links: super::Links<'a>,
+    pub(super) topology: &'a Topology,
+    pub(super) routing: &'a Routing,
+    pub(super) peers: PeerContext<'a>,
 }
 
 /// The forward path that an existing session uses now. When the session is routed again, load sharing prefers this
@@ -40,14 +42,15 @@ pub(super) struct CurrentPath {
 
 /// The service and egress path of a flow, before firewall rules and the access policy apply.
 #[derive(Clone, Copy)]
-pub(crate) struct ServiceAndEgress<'a> {
-    pub(crate) classification: Classification<'a>,
+pub struct ServiceAndEgress<'a> {
+    /// The tenant and the matching service.
+    pub classification: Classification<'a>,
     /// The chosen egress path; `None` without a route, and for a service that an SVR peer delivers.
-    pub(crate) egress: Option<Egress<'a>>,
+    pub egress: Option<Egress<'a>>,
     /// Why no service delivers the flow. Then only a firewall rule can allow it, and `egress` is from the FIB.
-    pub(crate) no_service_reason: Option<DropReason>,
+    pub no_service_reason: Option<DropReason>,
     /// A reason to drop the flow even if policy allows it.
-    pub(crate) drop_reason: Option<DropReason>,
+    pub drop_reason: Option<DropReason>,
 }
 
 pub(super) struct SessionDecision<'a> {
@@ -65,7 +68,7 @@ pub(super) struct SessionDecision<'a> {
 
 /// The next hops of both directions of a session, and its address translation.
 #[derive(Clone, Copy)]
-pub(crate) struct SessionPath {
+pub struct SessionPath {
     pub(super) hops: Hops,
     pub(super) source_nat_address: Option<IpAddr>,
     pub(super) port_mode: PortMode,
@@ -109,12 +112,32 @@ impl BatchEnv {
 }
 
 impl<'a> ForwardingDecider<'a> {
-    pub(crate) fn policy(self) -> &'a Policy {
+    /// A decider without a running data plane. It knows no MAC addresses, and every peer counts as untried.
+    pub const fn offline(topology: &'a Topology, routing: &'a Routing) -> Self {
+        Self {
+            links: super::Links::UNKNOWN,
+            topology,
+            routing,
+            peers: PeerContext::UNKNOWN,
+        }
+    }
+
+    /// Lets the decider recognize named hosts by their entries in `neighbors`.
+    #[must_use]
+    pub fn with_neighbors(self, neighbors: &'a NeighborMap) -> Self {
+        Self {
+            links: neighbors.into(),
+            ..self
+        }
+    }
+
+    /// The policy of the plan.
+    pub fn policy(self) -> &'a Policy {
         &self.topology.plan.policy
     }
 
     /// The most specific configured or dynamic route to `address` that bypasses no tunnel.
-    pub(crate) fn lookup_route(self, address: IpAddr) -> Option<fib::Route<'a>> {
+    pub fn lookup_route(self, address: IpAddr) -> Option<fib::Route<'a>> {
         let configured = &self.topology.plan.fib;
         self.tunnel_route(address)
             .or_else(|| configured.lookup_in_union(&self.routing.fib, address))
@@ -251,7 +274,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// Checks whether the router address `own` accepts packets from `interface` by default. Inside addresses are hidden
     /// from uplinks.
-    pub(crate) fn check_default_local_access(
+    pub fn check_default_local_access(
         self,
         interface: &Interface,
         own: OwnAddress,
@@ -281,7 +304,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
     /// mappings.
-    pub(crate) fn service_with_checked_egress(
+    pub fn service_with_checked_egress(
         self,
         classification: Classification<'a>,
         key: &FlowKey,
@@ -407,7 +430,7 @@ impl<'a> ForwardingDecider<'a> {
     /// Returns `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise a
     /// service that allows access to the Internet would also allow access to inside hosts through their public
     /// addresses.
-    pub(crate) fn key_for_service_match(self, key: &FlowKey) -> FlowKey {
+    pub fn key_for_service_match(self, key: &FlowKey) -> FlowKey {
         let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
         FlowKey { dst, ..*key }
@@ -431,7 +454,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// Builds the next hops and NAT of a session for the flow `key`. `chosen` is the source address that a matching NAT
     /// rule selects; `None` if no rule matches.
-    pub(crate) fn session_path_with_nat_source(
+    pub fn session_path_with_nat_source(
         self,
         interface: &Interface,
         key: &FlowKey,
@@ -514,12 +537,14 @@ impl<'a> ForwardingDecider<'a> {
 }
 
 impl<'a> ServiceAndEgress<'a> {
-    pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
+    /// The matching service, if it delivers the flow.
+    pub fn service(&self) -> Option<&'a session::policy::Service> {
         let matched = self.classification.service?;
         self.no_service_reason.is_none().then_some(matched.service)
     }
 
-    pub(crate) fn goes_to_svr_peer(&self) -> bool {
+    /// Whether an SVR peer delivers the flow.
+    pub fn goes_to_svr_peer(&self) -> bool {
         let route = self.classification.service.map(|it| it.route);
         self.no_service_reason.is_none() && matches!(route, Some(ServiceRouting::SvrPeers(_)))
     }
@@ -549,7 +574,7 @@ impl BatchEnv {
 }
 
 /// The policy input (ID and tenant) for packets that arrive on `interface`.
-pub(crate) const fn ingress_of(interface: &Interface) -> PolicyIngress<'_> {
+pub const fn ingress_of(interface: &Interface) -> PolicyIngress<'_> {
     PolicyIngress {
         interface: interface.plan.giid,
         tenant: interface.plan.tenant.as_ref(),

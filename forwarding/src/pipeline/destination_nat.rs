@@ -8,16 +8,18 @@ use types::{DropReason, Endpoint, FlowKey};
 use super::decision::{CurrentPath, ForwardingDecider, ServiceAndEgress};
 use crate::model::scope::is_link_local_v6;
 
+/// The result of a `destination-nat` rule.
 #[derive(Clone, Copy)]
-pub(crate) struct DestinationNatMatch {
-    pub(crate) rule_number: u32,
+pub struct DestinationNatMatch {
+    /// The number of the rule.
+    pub rule_number: u32,
     /// The destination after translation.
-    pub(crate) to: Endpoint,
+    pub to: Endpoint,
 }
 
 impl<'a> ForwardingDecider<'a> {
     /// The first `destination-nat` rule that matches the flow `key`, unless the flow already addresses its target.
-    pub(crate) fn find_destination_nat(
+    pub fn find_destination_nat(
         self,
         from: &PolicyIngress<'a>,
         key: &FlowKey,
@@ -74,7 +76,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Every path of the flow `key` to `dst`, the target of its rule. `routed` has the paths of the FIB.
-    pub(crate) fn all_translated_deliveries(
+    pub fn all_translated_deliveries(
         self,
         from: &PolicyIngress<'a>,
         (key, dst): (&FlowKey, Endpoint),

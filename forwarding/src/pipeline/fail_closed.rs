@@ -22,7 +22,7 @@ use crate::state::outbox::Outbox;
 use crate::state::punt::PuntService;
 
 /// Whether the first packet of a flow of `protocol` looks the same as a reply.
-pub(crate) fn hides_direction(protocol: Protocol) -> bool {
+pub fn hides_direction(protocol: Protocol) -> bool {
     protocol != Protocol::TCP && !protocol.is_icmp()
 }
 
@@ -38,12 +38,13 @@ fn has_next_hop_on(route: &ServiceRoute, is_wanted: impl Fn(Giid) -> bool) -> bo
 }
 
 impl<'a> ForwardingDecider<'a> {
-    pub(crate) fn site_networks(self) -> &'a SiteNetworks {
+    /// The input of the egress rule.
+    pub fn site_networks(self) -> &'a SiteNetworks {
         &self.topology.plan.site_networks
     }
 
     /// Whether `interface` leads to the Internet or to peers, unlike a LAN, a private line or a tunnel.
-    pub(crate) fn is_internet_uplink(self, interface: Giid) -> bool {
+    pub fn is_internet_uplink(self, interface: Giid) -> bool {
         self.site_networks().uplinks.contains(&interface)
     }
 
@@ -76,7 +77,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// Whether `delivery` takes the flow `key` out of the site, although its destination is private before or after NAT,
     /// or the flow belongs to a tunnel or a peer.
-    pub(crate) fn exposes(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
+    pub fn exposes(self, key: &FlowKey, delivery: &ServiceAndEgress<'_>) -> bool {
         let Some((hop, dst)) = delivery.egress.map(|it| (it.hop, it.destination)) else {
             return false;
         };
@@ -170,7 +171,8 @@ impl<'a> ForwardingDecider<'a> {
             .min_by_key(|it| !it.has_no_known_failure)
     }
 
-    pub(crate) fn has_encrypted_services(self) -> bool {
+    /// Whether any service is encrypted between peers, or carried to them in a tunnel.
+    pub fn has_encrypted_services(self) -> bool {
         let plan = &self.topology.plan.svr_peers;
         !plan.encryption_secrets_by_service.is_empty()
             || !plan.key_pair_services.is_empty()
@@ -185,7 +187,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Whether `matched` names servers of an encrypted service, to which this router passes sessions.
-    pub(crate) fn serves_encrypted(self, matched: ServiceMatch<'_>) -> bool {
+    pub fn serves_encrypted(self, matched: ServiceMatch<'_>) -> bool {
         let is_local = match &matched.service.route {
             ServiceRouting::Fib => true,
             ServiceRouting::ServiceRoutes(set) => !set.routes.is_empty() && !set.has_nat_target(),
@@ -219,7 +221,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Whether `hop` leaves the site for an `address` that a peer's client may have.
-    pub(crate) fn exposes_peer_client(self, hop: Hop, address: IpAddr) -> bool {
+    pub fn exposes_peer_client(self, hop: Hop, address: IpAddr) -> bool {
         let clients = self.site_networks().peer_clients.as_ref();
         clients.is_some_and(|it| it.contains(address_key(address)))
             && self.leaves_site(hop, address)

@@ -33,7 +33,7 @@ impl ForwardingDecider<'_> {
     }
 
     /// Whether `delivery` leads to the Internet: not to a port forward, a peer's site or an inner network.
-    pub(crate) fn is_for_internet(self, delivery: &ServiceAndEgress<'_>) -> bool {
+    pub fn is_for_internet(self, delivery: &ServiceAndEgress<'_>) -> bool {
         let (tenant, matched) = (
             delivery.classification.tenant,
             delivery.classification.service,

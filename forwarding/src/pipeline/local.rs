@@ -52,7 +52,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// Whether a service-route of the sender leaves the destination of the flow `key`, a router address, unchanged, and
     /// passes the checks against spoofing and relaying.
-    pub(crate) fn can_forward_untranslated(
+    pub fn can_forward_untranslated(
         self,
         interface: &Interface,
         classification: Classification<'a>,

@@ -78,12 +78,12 @@ use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
 use crate::state::unresolved::DeferredFrame;
 
 pub(crate) use classify::portless_key;
-pub(crate) use decision::{ForwardingDecider, ServiceAndEgress, ingress_of as policy_ingress};
-pub(crate) use fail_closed::hides_direction;
-pub(crate) use hosts::Links;
-pub(crate) use peer_choice::PeerContext;
+pub use decision::{ForwardingDecider, ServiceAndEgress, SessionPath, ingress_of};
+pub use destination_nat::DestinationNatMatch;
+pub use fail_closed::hides_direction;
+use hosts::Links;
 pub use punt::flow_of;
-pub(crate) use revalidation_rules::RevalidationResult;
+pub use revalidation_rules::RevalidationResult;
 pub(crate) use shaping::ShapingClass;
 
 /// The outcome of processing a packet that was not dropped.

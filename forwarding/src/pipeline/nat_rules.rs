@@ -21,7 +21,7 @@ pub(super) struct Redirect<'a> {
 
 impl Interface {
     /// The address to which flows in the family of `sender` are redirected: the first that is not link-local.
-    pub(crate) fn redirect_target_address(&self, sender: IpAddr) -> Option<IpAddr> {
+    pub fn redirect_target_address(&self, sender: IpAddr) -> Option<IpAddr> {
         let mut addresses = self.plan.addresses.iter().map(|it| it.ip);
         addresses.find(|ip| ip.is_ipv4() == sender.is_ipv4() && !is_link_local_v6(*ip))
     }
@@ -103,7 +103,7 @@ impl<'a> ForwardingDecider<'a> {
 
     /// The source NAT address of the flow `key`, which leaves by `egress`; `None` if its source is not translated.
     /// `chosen` is the address that a matching NAT rule selects, if there is such a rule.
-    pub(crate) fn translated_source(
+    pub fn translated_source(
         self,
         (ingress, key): (Giid, &FlowKey),
         (delivery, egress): (&ServiceAndEgress<'_>, Egress<'_>),

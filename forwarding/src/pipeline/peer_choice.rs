@@ -133,7 +133,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Every result that [`ForwardingDecider::choose_between_peer_and_local`] can have, depending on failures.
-    pub(crate) fn possible_routings(
+    pub fn possible_routings(
         self,
         selection: Classification<'a>,
         key: &FlowKey,

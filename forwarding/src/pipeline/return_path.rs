@@ -10,7 +10,7 @@ use crate::model::plan::Interface;
 
 impl ForwardingDecider<'_> {
     /// The next hop of the flow `key` to `destination`, through an interface for which `is_allowed` is true.
-    pub(crate) fn route(
+    pub fn route(
         self,
         destination: IpAddr,
         key: &FlowKey,
@@ -24,7 +24,7 @@ impl ForwardingDecider<'_> {
     }
 
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
-    pub(crate) fn reply_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
+    pub fn reply_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
         self.strict_rpf_hop(interface, key)
             .or_else(|reason| {
                 self.ingress_gateway_for_replies(interface, key)
@@ -47,7 +47,7 @@ impl ForwardingDecider<'_> {
     }
 
     /// Whether `address` has no route, only a default route, or a route through an uplink.
-    pub(crate) fn is_outside_internal_networks(self, address: IpAddr) -> bool {
+    pub fn is_outside_internal_networks(self, address: IpAddr) -> bool {
         self.lookup_route(address).is_none_or(|route| {
             let mut hops = route.path.target().hops().iter();
             route.prefix.prefix_len() == 0 || hops.any(|hop| self.is_uplink(hop.interface))
@@ -72,27 +72,19 @@ impl ForwardingDecider<'_> {
     }
 
     /// Whether `interface` has source NAT, is an IPv6 client or is one of several uplinks. A tunnel is never an uplink.
-    pub(crate) fn is_uplink(self, interface: types::Giid) -> bool {
+    pub fn is_uplink(self, interface: types::Giid) -> bool {
         self.leads_outside(interface) && !self.is_tunnel(interface)
     }
 
     /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
-    pub(crate) fn strict_rpf_hop(
-        self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
+    pub fn strict_rpf_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
         let hop = self.route(key.src.ip, key, |giid| giid == interface.plan.giid);
         hop.or_else(|| self.return_hop_on_backup_tunnel(interface, key))
             .ok_or(DropReason::MartianSource)
     }
 
     /// The route back to the source, through the ingress interface or an equivalent one.
-    pub(crate) fn relaxed_rpf_hop(
-        self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Result<Hop, DropReason> {
+    pub fn relaxed_rpf_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
         self.strict_rpf_hop(interface, key).or_else(|reason| {
             self.check_source_uses_its_tunnel(interface, key.src.ip)?;
             let is_equivalent = |giid| {

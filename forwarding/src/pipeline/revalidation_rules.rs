@@ -22,8 +22,10 @@ use crate::model::plan::Interface;
 use crate::model::tunnel::Tunnel;
 use crate::stats::sessions::Ending;
 
+/// What the current plan and routes mean for an existing session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum RevalidationResult {
+pub enum RevalidationResult {
+    /// The session continues as it is.
     Unchanged,
     /// The session continues with these next hops.
     Rerouted(Hops),
@@ -100,6 +102,11 @@ impl ExistingSession {
 }
 
 impl<'a> ForwardingDecider<'a> {
+    /// Revalidates a session that has no SVR peer, given its record.
+    pub fn revalidate_record(self, record: &SessionRecord) -> RevalidationResult {
+        self.revalidate(&record.into())
+    }
+
     pub(crate) fn revalidate(self, session: &ExistingSession) -> RevalidationResult {
         // No policy applies to the router's own sessions.
         if session.ingress == Giid::LOCALLY_ORIGINATED {

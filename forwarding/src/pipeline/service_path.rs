@@ -37,7 +37,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Every path that [`ForwardingDecider::choose_egress`] can choose, depending on load sharing and on failures.
-    pub(crate) fn all_possible_egresses(
+    pub fn all_possible_egresses(
         self,
         selection: Classification<'a>,
         key: &FlowKey,
@@ -68,10 +68,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// All of the FIB's paths to `destination`, with those of floating static routes.
-    pub(crate) fn all_fib_egresses(
-        self,
-        destination: Endpoint,
-    ) -> impl Iterator<Item = Egress<'a>> {
+    pub fn all_fib_egresses(self, destination: Endpoint) -> impl Iterator<Item = Egress<'a>> {
         let route = self.lookup_route(destination.ip);
         let backup = self.routing.next_hops.live_routes.lookup(destination.ip);
         let backup =

@@ -267,7 +267,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// Whether `tunnel` accepts packets for the router's `address` on `ingress` if no firewall rule matches.
-    pub(crate) fn default_tunnel_access(
+    pub fn default_tunnel_access(
         self,
         tunnel: &TunnelPlan,
         ingress: &Interface,

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use forwarding::analysis::{
+use forwarding::model::plan::{PortIndex, Topology};
+use forwarding::{NextHopLiveness, Outcome, Plan, Routing};
+use review::analysis::{
     AccessChange, AnalysisInput, Assertion, AssertionResult, ChangeKind, DeliveryTarget,
     DestinationNat, ExpectedDelivery, PolicyAnalyzer, Reachability,
 };
-use forwarding::model::plan::{PortIndex, Topology};
-use forwarding::{NextHopLiveness, Outcome, Plan, Routing};
 use session::policy::{
     AccessRule, Action, DefaultAccess, DestinationNatAction, FieldCondition, Firewall,
     FirewallRule, FlowMatch, InterfaceNatRules, NatPool, NatRule, NatRules, Policy, PolicyInput,

@@ -2,10 +2,10 @@
 
 use config::Valid;
 use config::valid::{Node, Router};
-use forwarding::analysis::{
+use proto::ops::{ReachabilityCell, ReachabilityNetwork, ReachabilityReply};
+use review::analysis::{
     AnalysisInput, DestinationNetwork, FlowFormatter, NetworkAccess, PolicyAnalyzer,
 };
-use proto::ops::{ReachabilityCell, ReachabilityNetwork, ReachabilityReply};
 use types::Giid;
 
 use super::sites::AddressPlaceholders;

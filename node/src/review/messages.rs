@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use config::valid::{AssertionExpectation, ReachabilityAssertion};
 use config::{Problem, Severity};
-use forwarding::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFinding};
+use review::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFinding};
 use types::Name;
 
 const MAX_SENDERS_IN_WARNING: usize = 4;

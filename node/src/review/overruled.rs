@@ -2,7 +2,7 @@
 
 use config::valid::{DefaultAccess, RuleAction};
 use config::{Problem, Valid};
-use forwarding::analysis::{Counterexample, FlowFormatter, PolicyAnalyzer, Restriction};
+use review::analysis::{Counterexample, FlowFormatter, PolicyAnalyzer, Restriction};
 
 use super::messages::warning;
 use super::sites::{self, AddressPlaceholders};

@@ -17,8 +17,8 @@ mod site;
 use std::collections::BTreeMap;
 
 use config::Valid;
-use forwarding::analysis::{AccessChange, ChangeKind, PolicyAnalyzer};
 use rand::SeedableRng as _;
+use review::analysis::{AccessChange, ChangeKind, PolicyAnalyzer};
 use session::policy::{address_key, transport_key};
 use types::Protocol;
 

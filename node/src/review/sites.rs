@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use config::Valid;
 use config::valid::{AddressSet, Node, Router};
-use forwarding::analysis::{AnalysisInput, RouterHostedService};
 use forwarding::model::plan::Topology;
 use forwarding::{NextHopLiveness, Routing};
 use ipnet::IpNet;
+use review::analysis::{AnalysisInput, RouterHostedService};
 use session::policy::{
     DefaultAccess, FlowMatch, RangeSet, ServiceAccessList, interface_key, transport_key,
 };

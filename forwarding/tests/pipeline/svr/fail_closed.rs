@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
-use forwarding::analysis::{
-    AnalysisInput, Assertion, AssertionResult, ExpectedDelivery, PolicyAnalyzer,
-};
 use forwarding::io::port::Offload;
 use forwarding::model::plan::Topology;
 use forwarding::model::site_networks::SiteNetworks;
 use forwarding::state::outbox::{InputFrame, PipelineStage};
 use forwarding::{LocalFlowOrigin, Outcome, Plan, PuntService, Routing};
+use review::analysis::{
+    AnalysisInput, Assertion, AssertionResult, ExpectedDelivery, PolicyAnalyzer,
+};
 use session::policy::{
     Action, Firewall, FirewallRule, FlowMatch, MidFlowTcpHandling, PeerAndLocalOrder, PeerRoutes,
     Policy, PolicyInput, RangeSet, ServiceInput, ServiceRouting, Transport, transport_key,

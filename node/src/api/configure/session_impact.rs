@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use config::Valid;
 use forwarding::NeighborMap;
-use forwarding::analysis::{SessionDisruption, predict_session_disruption};
+use review::analysis::{SessionDisruption, predict_session_disruption};
 
 use crate::status::NodeView;
 

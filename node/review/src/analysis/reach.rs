@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ahash::HashMap;
+use forwarding::decision::ServiceAndEgress;
 use session::ServiceRouting;
 use session::policy::{
     Classification, RangeSet, Service, ServiceAccessList, ServiceMatch, SourceNatAddress,
@@ -22,7 +23,6 @@ use super::senders::{EquivalentSenders, GroupParts, Senders};
 use super::source_nat::EgressAndDefaultTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
 use super::{AnalysisInput, PolicyAnalyzer, RouterHostedService};
-use crate::pipeline::ServiceAndEgress;
 
 const STEPS_PER_SERVICE: usize = 40;
 const STEPS_PER_PATH: usize = 80;

@@ -163,7 +163,7 @@ impl Reachability<'_> {
     ) -> Option<Counterexample> {
         let (decider, target) = (self.input.decider(), region.outcome.target);
         let (sender, key, policy) = (self.senders.of_flow(flow)?, flow.key(), decider.policy());
-        let from = crate::pipeline::policy_ingress(sender.interface);
+        let from = forwarding::decision::ingress_of(sender.interface);
         let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
         let is_translated = decider.find_destination_nat(&from, &key).is_some();
         let service = selection

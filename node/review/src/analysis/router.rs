@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use forwarding::model::plan::{AddressKind, Interface, OwnAddress};
 use ipnet::IpNet;
 use session::policy::{Classification, RangeSet, match_values_of_protocol, transport_key};
 use types::{FlowKey, Protocol};
@@ -13,7 +14,6 @@ use super::fields::Field;
 use super::reach::{ReachabilityBuilder, Region, RoutingOutcome};
 use super::senders::EquivalentSenders;
 use super::target::DeliveryTarget;
-use crate::model::plan::{AddressKind, Interface, OwnAddress};
 
 impl<'a> ReachabilityBuilder<'a, '_> {
     /// Divides the flows to one of the router's addresses among its services, ping, and closed ports. The regions test

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use forwarding::decision::ingress_of;
 use session::policy::{DestinationNatAction, RangeSet, Transport, transport_key};
 use types::{Endpoint, FlowKey, Protocol};
 
@@ -12,7 +13,6 @@ use super::reach::{Reachability, ReachabilityBuilder};
 use super::senders::EquivalentSenders;
 use super::target::{DeliveryTarget, DestinationNat, transports_before_nat};
 use super::{PolicyAnalyzer, PolicyFinding};
-use crate::pipeline::policy_ingress;
 
 impl PolicyAnalyzer {
     /// Finds the rules that translate flows to their address, of which none is allowed.
@@ -90,7 +90,7 @@ impl<'a, 'd> ReachabilityBuilder<'a, 'd> {
         let (decider, translated) = (self.input.decider(), FlowKey { dst: target, ..key });
         let selection = decider
             .policy()
-            .classify_flow(&policy_ingress(sender.interface), &translated);
+            .classify_flow(&ingress_of(sender.interface), &translated);
         let mut exits = self.possible_exits(sender.tenant, selection.service, &translated);
         let input = self.input;
         let routed = |it| {
@@ -102,7 +102,7 @@ impl<'a, 'd> ReachabilityBuilder<'a, 'd> {
         for (_, senders) in self.parts_of_group(index, exits).iter() {
             let flows = self.diagrams.restrict(class, *senders);
             if let Some((sender, key, to)) = self.translated_sample(flows) {
-                let from = policy_ingress(sender.interface);
+                let from = ingress_of(sender.interface);
                 for delivery in decider.all_translated_deliveries(&from, (&key, to), routed(to)) {
                     self.add_path(sender, (&key, &delivery), flows);
                 }
@@ -184,7 +184,7 @@ impl<'a, 'd> ReachabilityBuilder<'a, 'd> {
     ) -> Option<(&'d EquivalentSenders<'a>, FlowKey, Endpoint)> {
         let flow = self.diagrams.example_flow(flows)?;
         let (sender, key) = (self.senders.of_flow(flow)?, flow.key());
-        let from = policy_ingress(sender.interface);
+        let from = ingress_of(sender.interface);
         let target = self.input.decider().find_destination_nat(&from, &key)?;
         Some((sender, key, target.to))
     }

@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 
 use ahash::HashMap;
+use forwarding::decision::ServiceAndEgress;
 use ipnet::IpNet;
 use session::policy::{Action, Denial, FirewallRule, Service, ServiceAccessList, Transport};
 use types::{FlowKey, Name, Protocol};
 
 use super::diagram::{DecisionDiagrams, Node, STEPS_PER_LOOKUP};
 use super::reach::ReachabilityBuilder;
-use crate::pipeline::ServiceAndEgress;
 
 #[derive(Debug)]
 pub(super) struct DeniedFlows<'a> {

@@ -1,10 +1,9 @@
 //! Predicts what a plan does to an existing session.
 
+use forwarding::Routing;
+use forwarding::decision::{ForwardingDecider, RevalidationResult};
+use forwarding::model::plan::Topology;
 use types::SessionRecord;
-
-use crate::model::plan::Topology;
-use crate::model::routing::Routing;
-use crate::pipeline::{ForwardingDecider, PeerContext, RevalidationResult};
 
 /// How a new configuration disrupts an existing session.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -22,16 +21,11 @@ pub enum SessionDisruption {
 pub fn predict_session_disruption(
     topology: &Topology,
     routing: &Routing,
-    neighbors: &crate::neighbors::table::NeighborMap,
+    neighbors: &forwarding::NeighborMap,
     session: &SessionRecord,
 ) -> Option<SessionDisruption> {
-    let decider = ForwardingDecider {
-        links: neighbors.into(),
-        topology,
-        routing,
-        peers: PeerContext::UNKNOWN,
-    };
-    match decider.revalidate(&session.into()) {
+    let decider = ForwardingDecider::offline(topology, routing).with_neighbors(neighbors);
+    match decider.revalidate_record(session) {
         RevalidationResult::Ended => Some(SessionDisruption::Denied),
         RevalidationResult::Aborted(_) => Some(SessionDisruption::NatChanged),
         RevalidationResult::Rerouted(hops) if hops.forward.is_awaiting_route() => {

@@ -8,6 +8,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use ahash::{HashMap, HashSet};
+use forwarding::decision::ingress_of;
+use forwarding::model::plan::Interface;
 use ipnet::IpNet;
 use session::policy::{RangeSet, address_from_key};
 use types::{Giid, Hop, Name};
@@ -17,8 +19,6 @@ use super::classes::{flow_key, partition_by_groups, service_routes};
 use super::conditions::InterfaceKeys;
 use super::diagram::{DecisionDiagrams, Node};
 use super::fields::{Field, SampleFlow, lowest_value};
-use crate::model::plan::Interface;
-use crate::pipeline::policy_ingress;
 
 const STEPS_PER_RETURN_PATH: usize = 24;
 
@@ -307,7 +307,7 @@ impl AnalysisInput {
                     continue;
                 }
                 let back = decider.relaxed_rpf_hop(interface, &key).ok().map(kind);
-                let tenant = policy.tenant(&policy_ingress(interface), sample);
+                let tenant = policy.tenant(&ingress_of(interface), sample);
                 let replies_need_learned_route = is_learnable && back.is_none();
                 let routing = (reply, back, mapping, replies_need_learned_route);
                 let identity = (interface.port.0, tenant, sample.is_ipv6(), routing);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use forwarding::decision::ServiceAndEgress;
 use session::policy::{
     NatRule, RangeSet, RedirectAction, SourceNatAddress, match_values_of_protocol, transport_key,
 };
@@ -18,7 +19,6 @@ use super::reach::{ReachabilityBuilder, Region, RoutingOutcome};
 use super::senders::EquivalentSenders;
 use super::source_nat::{EgressAndDefaultTranslation, SourceTranslation};
 use super::target::DeliveryTarget;
-use crate::pipeline::ServiceAndEgress;
 
 /// The cache key for the set of flows that are not dropped for lack of a source NAT address.
 ///

@@ -34,12 +34,11 @@ mod target;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use forwarding::Routing;
+use forwarding::decision::ForwardingDecider;
+use forwarding::model::plan::Topology;
 use session::policy::{RangeSet, ServiceAccessList};
 use types::{Giid, Name};
-
-use crate::model::plan::Topology;
-use crate::model::routing::Routing;
-use crate::pipeline::ForwardingDecider;
 
 pub use assertion::{Assertion, AssertionResult, Counterexample, ExpectedDelivery};
 pub use change_list::{AccessChange, ChangeKind};
@@ -103,12 +102,7 @@ impl AnalysisInput {
     }
 
     const fn decider(&self) -> ForwardingDecider<'_> {
-        ForwardingDecider {
-            links: crate::pipeline::Links::UNKNOWN,
-            peers: crate::pipeline::PeerContext::UNKNOWN,
-            topology: &self.topology,
-            routing: &self.routing,
-        }
+        ForwardingDecider::offline(&self.topology, &self.routing)
     }
 }
 

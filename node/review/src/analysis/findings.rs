@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use forwarding::decision::ServiceAndEgress;
 use session::policy::{AccessRule, Action, FieldCondition, Service};
 use types::{DropReason, Name};
 
@@ -10,7 +11,6 @@ use super::classes::EquivalentDestinations;
 use super::diagram::{DecisionDiagrams, Node, RuleSearch};
 use super::firewall::{DecidedRegion, FirewallFlows, RuleFlows, Scope};
 use super::reach::Reachability;
-use crate::pipeline::ServiceAndEgress;
 
 const MAX_UNUSED_RULES_DIAGNOSED: usize = 100;
 const MAX_UNUSED_RESTRICTIONS_DIAGNOSED: usize = 500;

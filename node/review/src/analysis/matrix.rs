@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use forwarding::model::site_networks::PRIVATE_PREFIXES;
 use session::policy::{RangeSet, address_from_key};
 use types::Giid;
 
@@ -13,7 +14,6 @@ use super::firewall::{DecidedRegion, Scope};
 use super::{
     AnalysisInput, ChangeKind, DeliveryTarget, FlowFormatter, PolicyAnalyzer, Reachability,
 };
-use crate::model::site_networks::PRIVATE_PREFIXES;
 
 /// The most sentences about the allowed flows of a cell, and about its denied ones.
 const MAX_EXAMPLES: usize = 5;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use forwarding::decision::{ServiceAndEgress, hides_direction};
 use ipnet::IpNet;
 use session::policy::{RangeSet, ServiceMatch, address_from_key, match_values_of_protocol};
 use types::{FlowKey, Protocol};
@@ -13,7 +14,6 @@ use super::diagram::{DecisionDiagrams, Node};
 use super::fields::{Field, lowest_value};
 use super::reach::ReachabilityBuilder;
 use super::senders::EquivalentSenders;
-use crate::pipeline::{ServiceAndEgress, hides_direction};
 
 impl AnalysisInput {
     /// The prefixes, besides those of services and routes, at which the egress rule changes its result.

@@ -1,0 +1,3 @@
+//! The review of a configuration before it is committed.
+
+pub mod analysis;
