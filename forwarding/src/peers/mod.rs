@@ -51,7 +51,7 @@ pub struct PathSnapshot {
     pub plan: Arc<PathPlan>,
     /// The state reported by the path's state machine.
     pub state: PathState,
-    /// The interface that the peer's last hello named; `None` before that, and for an older peer.
+    /// The interface that the peer's last hello named; `None` before the first one.
     pub peer_interface: Option<Name>,
     stable_id: u64,
     /// The path's event counters.

@@ -558,8 +558,7 @@ impl BatchEnv {
         delivery: &ServiceAndEgress<'_>,
         key: &FlowKey,
     ) -> Result<(Hop, Option<IpAddr>), DropReason> {
-        // An older standby would take the onward leg of a relayed connection for one of its own sessions.
-        if delivery.goes_to_svr_peer() && self.shared.has_cluster_version_17() {
+        if delivery.goes_to_svr_peer() {
             return Ok((relay_hop(key.dst.ip), None));
         }
         let egress = delivery.egress.filter(|it| it.destination == key.dst);

@@ -95,8 +95,6 @@ pub struct SharedState {
     /// Packet sockets and `AF_XDP` ports that are no longer used, and wait to be closed.
     pub(crate) ports_awaiting_close: Mutex<Vec<Box<dyn Port>>>,
     shards_created: AtomicU16,
-    /// Whether every member supports cluster version 17, so that the other node understands its sessions.
-    is_cluster_version_17: AtomicBool,
     is_cluster_version_18: AtomicBool,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
@@ -150,7 +148,6 @@ impl SharedState {
             fabric: Arc::default(),
             ports_awaiting_close: Mutex::default(),
             shards_created: AtomicU16::new(0),
-            is_cluster_version_17: AtomicBool::new(true),
             is_cluster_version_18: AtomicBool::new(true),
             is_resharding: AtomicBool::new(false),
             standby_forwards_flooded_frames: PerGroup::default(),
@@ -158,19 +155,12 @@ impl SharedState {
         }
     }
 
-    /// Whether the other node understands the forms of peer sessions that cluster version 17 adds.
-    pub(crate) fn has_cluster_version_17(&self) -> bool {
-        self.is_cluster_version_17.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn has_cluster_version_18(&self) -> bool {
         self.is_cluster_version_18.load(Ordering::Relaxed)
     }
 
-    /// Records the committed cluster version, which limits the sessions that this node may open.
+    /// Records the committed cluster version, which decides whether peers must tunnel their sessions.
     pub fn set_cluster_version(&self, version: types::ClusterVersion) {
-        let is_17 = version >= types::ClusterVersion::V17;
-        self.is_cluster_version_17.store(is_17, Ordering::Relaxed);
         let is_18 = version >= types::ClusterVersion::V18;
         self.is_cluster_version_18.store(is_18, Ordering::Relaxed);
     }

@@ -226,14 +226,10 @@ impl PeerPath {
 
     /// Whether `hello` may be accepted: it is not a replay, and does not belong to another path.
     pub fn accepts_hello(&self, hello: &Hello) -> bool {
-        // Only a hello with the local discriminator proves that the peer has moved. An older peer gets no challenge, so
-        // its hellos need no proof until the path is up.
+        // Only a hello with the local discriminator proves that the peer has moved.
         let needs_proof = match self.state.status {
             Status::Up => true,
-            Status::Unknown | Status::HoldDown => {
-                self.state.is_peer_endpoint_confirmed()
-                    && hello.capabilities.has(Capabilities::NAMED_PATHS)
-            }
+            Status::Unknown | Status::HoldDown => self.state.is_peer_endpoint_confirmed(),
             Status::Down => false,
         };
         let is_ours = hello.from == self.state.peer_endpoint || self.is_named_by(hello);

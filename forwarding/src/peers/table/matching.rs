@@ -13,8 +13,6 @@ use crate::peers::PathSnapshot;
 
 /// The maximum number of paths that one adjacency learns.
 const MAX_LEARNED_PATHS_PER_ADJACENCY: usize = 8;
-/// The name under which a path is learned from an older peer, whose hellos name no interface.
-const UNNAMED_INTERFACE: &str = "unnamed";
 
 /// Where a hello or probe has arrived, and what it says about its sender.
 #[derive(Clone, Copy)]
@@ -36,10 +34,6 @@ impl PathMessageOrigin<'_> {
 
     fn names(&self, interface: Option<&Name>) -> bool {
         interface.is_some_and(|it| Some(it.as_str()) == self.peer_interface)
-    }
-
-    fn name_of_learned_path(&self) -> &str {
-        self.peer_interface.unwrap_or(UNNAMED_INTERFACE)
     }
 
     /// Whether the message comes from the peer's interface that `path` has last heard, or was made for.
@@ -81,11 +75,7 @@ impl PathTable {
             &|it| is_at_source(it) && origin.peer_interface.is_none(),
             &|it| it.snapshot.plan.remote_ip == origin.source.ip && origin.may_take(it),
             &is_named,
-            &|it| {
-                let learned = it.snapshot.plan.learned_interface();
-                learned.is_some_and(|it| it.as_str() == origin.name_of_learned_path())
-                    && origin.may_take(it)
-            },
+            &|it| origin.names(it.snapshot.plan.learned_interface()) && origin.may_take(it),
             // A NAT may give the endpoint of a path that is down to another uplink.
             &|it| {
                 let PathSnapshot { plan, state, .. } = &it.snapshot;
@@ -112,10 +102,8 @@ impl PathTable {
         origin: &PathMessageOrigin<'_>,
         hello: &Hello,
     ) -> bool {
-        self.paths_to(origin.peer).any(|(_, it)| {
-            (origin.peer_interface.is_none() || origin.names_end_of(it))
-                && it.machine.is_replay(hello)
-        })
+        self.paths_to(origin.peer)
+            .any(|(_, it)| origin.names_end_of(it) && it.machine.is_replay(hello))
     }
 
     /// Adds a path for an authentic hello that belongs to none, if an adjacency learns paths there. A full adjacency
@@ -127,7 +115,7 @@ impl PathTable {
     ) -> Option<usize> {
         let active_since = self.active_since?;
         let adjacency = self.learning_adjacency(origin)?;
-        let plan = Arc::new(adjacency.learned_from(origin.name_of_learned_path().into()));
+        let plan = Arc::new(adjacency.learned_from(origin.peer_interface?.into()));
         // Otherwise a peer could choose a name with which it gets the sessions of another path.
         let id = plan.stable_id();
         if self.paths.iter().any(|it| it.snapshot.stable_id == id) {

@@ -141,7 +141,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                     Protocol::ICMPV6
                 });
             let is_on_path = if is_virtual(waypoints.own.ip) {
-                peering.encrypted && self.env.shared.has_cluster_version_17()
+                peering.encrypted
             } else {
                 waypoints.own.ip == metadata.path.plan.local_ip
                     && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()

@@ -59,7 +59,6 @@ impl<O: Outbox> Pipeline<'_, O> {
             path.state.peer_is_outbound_only || encryption.is_some() && path.is_outbound_only();
         if (needs_multiplexing || prefers_multiplexing || may_be_secret)
             && path.state.capabilities.has(Capabilities::MULTIPLEXING)
-            && self.env.shared.has_cluster_version_17()
         {
             Some(Carriage::Multiplexed)
         } else if needs_multiplexing {

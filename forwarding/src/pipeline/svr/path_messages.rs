@@ -233,6 +233,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 fn parse_hello(bfd_packet: ControlPacket, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
+    // The interface identifies the path, also for the replay check.
+    header.sender_interface?;
     let age_ms = header.since_restart_ms;
     Some(Hello {
         bfd_packet,

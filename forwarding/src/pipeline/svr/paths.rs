@@ -258,10 +258,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         control: ControlPacket,
         observed: Option<Endpoint>,
     ) -> bool {
-        let mut capabilities = Capabilities::SUPPORTED;
-        if self.env.shared.has_cluster_version_17() {
-            capabilities.0 |= Capabilities::MULTIPLEXING.0;
-        }
+        let capabilities = Capabilities(Capabilities::SUPPORTED.0 | Capabilities::MULTIPLEXING.0);
         let header = Header {
             capabilities: Some(capabilities),
             observed_receiver_endpoint: observed,

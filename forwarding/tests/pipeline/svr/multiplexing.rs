@@ -1,8 +1,8 @@
 //! Tests of sessions inside the UDP flow of a path: towards a router behind a NAT, and over a path of the other family.
 
 use svr::LostSessionDetection;
+use types::DropReason;
 use types::peering::PeerConnectivity;
-use types::{ClusterVersion, DropReason};
 use wire::svr::PORT;
 
 use super::sites::SiteSettings;
@@ -155,17 +155,13 @@ fn an_open_ipv6_connection_moves_to_an_ipv4_path() {
 }
 
 #[test]
-fn sessions_are_multiplexed_only_while_the_peer_has_cluster_version_17() {
+fn session_behind_a_nat_stays_multiplexed() {
     let mut world = behind_nat(vec!["one"], LostSessionDetection::PacketBased);
     let seen = world.connect(40_000);
     assert!(world.svr_session_frames.is_empty());
-    for (version, is_multiplexed) in [(ClusterVersion::V16, false), (ClusterVersion::V17, true)] {
-        world.hub.shared.set_cluster_version(version);
-        world.run_for_ms(500);
-        world.svr_session_frames.clear();
-        assert!(world.connection_works(40_000, seen));
-        assert_eq!(world.svr_session_frames.is_empty(), is_multiplexed);
-    }
+    world.run_for_ms(500);
+    assert!(world.connection_works(40_000, seen));
+    assert!(world.svr_session_frames.is_empty());
 }
 
 #[test]
