@@ -85,8 +85,9 @@ pub use diagnostics::echo::EchoResponse;
 pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
+pub use io::backend::check_device;
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, check_device, device_rx_tx_bytes_by_address, driver,
+    Device, DeviceError, Driver, LinkState, device_rx_tx_bytes_by_address, driver,
     ip_disabling_sysctls, is_used_by_host, link_speed_mbps, link_state, save_device_settings_in,
 };
 pub use io::port::PortKind;

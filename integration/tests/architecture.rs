@@ -41,6 +41,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("runtime", &["types"]),
     // The kernel part of the data plane.
     ("xdp", &["types"]),
+    // The devices and the counters of the data plane.
+    ("forwarding-io", &["types", "wire", "runtime", "xdp"]),
+    ("forwarding-stats", &["types", "wire", "session"]),
     // I/O crates, which never depend on each other.
     (
         "forwarding",
@@ -55,6 +58,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "multicast",
             "runtime",
             "xdp",
+            "forwarding-io",
+            "forwarding-stats",
         ],
     ),
     ("review", &["types", "session", "fib", "forwarding"]),
@@ -265,9 +270,9 @@ fn std_io_uses(path: &Path) -> Vec<(usize, &'static str)> {
 #[test]
 fn unsafe_code_appears_only_in_allowed_files() {
     const UNSAFE_FILES: &[&str] = &[
-        "forwarding/src/io/port/packet_socket.rs",
-        "forwarding/src/io/device/ethtool.rs",
-        "forwarding/src/io/device/lookup.rs",
+        "forwarding/io/src/port/packet_socket.rs",
+        "forwarding/io/src/device/ethtool.rs",
+        "forwarding/io/src/device/lookup.rs",
         "forwarding/xdp/src/layout.rs",
         "proto/runtime/src/resident.rs",
         "proto/runtime/src/scheduling.rs",

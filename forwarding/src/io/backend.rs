@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use types::MacAddr;
 use types::net::solicited_node;
 
-use crate::io::device::{self, Device, DeviceError, LinkState};
+use crate::io::device::{self, Device, DeviceError, DeviceUse, LinkState};
 use crate::io::port::{Fanout, PnetPort, Port, RawSocket};
 use crate::model::plan::{InterfacePlan, Plan, PortKind};
 
@@ -73,23 +73,33 @@ impl Devices for HostDevices {
     }
 
     fn prepare(&self, plan: &InterfacePlan) -> Result<Device, DeviceError> {
-        device::prepare(plan)
+        device::prepare(&plan.device, &plan.addresses)
     }
 
     fn raise_mtu_for_pppoe(&self, plan: &InterfacePlan) {
-        device::raise_mtu_for_pppoe(plan);
+        if plan.needs_raised_device_mtu() {
+            device::raise_mtu_for_pppoe(&plan.device);
+        }
     }
 
     fn lookup(&self, plan: &InterfacePlan) -> Option<Device> {
-        device::current_device(plan)
+        device::current_device(&plan.device)
     }
 
     fn reconcile_device_settings(&self, plan: &Plan) {
-        self.upkeep.lock().run(plan);
+        let paths = &plan.svr_peers.paths;
+        let used = plan.interfaces.iter().map(|it| DeviceUse {
+            name: &it.device,
+            needs_raised_mtu: it.needs_raised_device_mtu(),
+            has_svr_path: paths.iter().any(|path| path.interface == it.giid),
+        });
+        self.upkeep
+            .lock()
+            .run(&used.collect::<Vec<_>>(), &plan.disabled_devices);
     }
 
     fn kernel_address_conflict(&self, plan: &InterfacePlan) -> Option<DeviceError> {
-        device::check_kernel_addresses(plan).err()
+        device::check_kernel_addresses(&plan.addresses).err()
     }
 
     fn open(
@@ -117,6 +127,11 @@ impl Devices for HostDevices {
     fn link_state(&self, plan: &InterfacePlan) -> LinkState {
         device::link_state(&plan.device)
     }
+}
+
+/// Checks, without changing anything, that the interface's device exists and that the kernel has none of its addresses.
+pub fn check_device(plan: &InterfacePlan) -> Result<Device, DeviceError> {
+    device::check_device(&plan.device, &plan.addresses)
 }
 
 /// The MAC addresses, besides the device's own, that an interface must receive: virtual MACs, OSPF's groups, and the

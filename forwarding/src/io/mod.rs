@@ -1,9 +1,6 @@
 //! Network devices, packet sockets and buffers.
 
 pub mod backend;
-pub(crate) mod device;
-pub(crate) mod gso;
-pub(crate) mod pool;
-pub mod port;
-pub(crate) mod punt_socket;
-pub(crate) mod waker;
+
+pub use forwarding_io::port;
+pub(crate) use forwarding_io::{device, gso, pool, punt_socket, waker};

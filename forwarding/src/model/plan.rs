@@ -6,6 +6,8 @@ use std::sync::Arc;
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
 use types::{EnforcedMss, Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId, VlanId};
 
+pub use forwarding_io::port::PortKind;
+
 /// The complete data plane configuration of a node. It is immutable; each commit produces a new plan.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -548,26 +550,6 @@ impl Interface {
             .or_else(|| self.address_with_gateway(peer))
             .or_else(|| self.address_with_gateway(gateways.next()?))
             .or_else(|| of_family.next().copied())
-    }
-}
-
-/// The frame I/O implementation of a node.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum PortKind {
-    /// `AF_PACKET` with `recvmmsg` and `sendmmsg`.
-    #[default]
-    Raw,
-    /// pnet's data link channel over an `AF_PACKET` socket, with one system call per frame.
-    Pnet,
-}
-
-impl PortKind {
-    /// The name used in the configuration and in operator output.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Raw => "raw",
-            Self::Pnet => "pnet",
-        }
     }
 }
 
