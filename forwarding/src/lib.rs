@@ -26,6 +26,7 @@
 //! | `fast_path` | XDP and TC attachment, and next hops |
 //! | `shaping` | The kernel's queues for shaped uplinks |
 //! | `state` | Per-shard and shared state |
+//! | `decision` | Policy, route and NAT of a flow, without side effects |
 //! | `pipeline` | Per-packet stages |
 //! | `shard` | Runs the pipeline and background work on one session table |
 //! | `worker` | Packet threads (session processors) and the neighbour actor |
@@ -38,6 +39,7 @@
 //! once per batch to learn whether this node forwards, and a takeover needs nothing else.
 
 mod control;
+pub mod decision;
 mod diagnostics;
 mod fabric;
 mod fast_path;
@@ -51,14 +53,6 @@ pub mod shard;
 pub mod state;
 pub mod stats;
 mod worker;
-
-/// The forwarding decision, for evaluating a plan offline.
-pub mod decision {
-    pub use crate::pipeline::{
-        DestinationNatMatch, ForwardingDecider, RevalidationResult, ServiceAndEgress, SessionPath,
-        hides_direction, ingress_of,
-    };
-}
 
 pub use control::capture::{Capture, CaptureError, CaptureStatus};
 pub use control::fabric::FabricHandle;
@@ -94,6 +88,7 @@ pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;
 pub use model::error::{ReconfigureError, StartError, Stopped};
 pub use model::event::Event;
+pub use model::flow::flow_of;
 pub use model::plan::{Encapsulation, FastPathPreference, InterfacePlan, Plan};
 pub use model::routing::{
     FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing, UplinkTrial,
@@ -110,7 +105,7 @@ pub use peers::{
     PathCounter, PathCounters, PathMonitorExchange, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS,
     SvrPeersSnapshot,
 };
-pub use pipeline::{Outcome, flow_of};
+pub use pipeline::Outcome;
 pub use shaping::QueueStatus;
 pub use shard::flows::SessionDeletion;
 pub use shard::replicate::{RepairCounts, SessionTableReport};

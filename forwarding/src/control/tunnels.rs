@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use types::Giid;
 
 use crate::control::handle::Handle;
+use crate::decision::ForwardingDecider;
 use crate::model::plan::Interface;
-use crate::pipeline::ForwardingDecider;
 
 impl Handle {
     /// The address from which the tunnel with the inner interface `giid` should now reach `remote`, in either role. An

@@ -2,6 +2,8 @@
 
 pub(crate) mod error;
 pub(crate) mod event;
+pub(crate) mod flow;
+pub(crate) mod martian;
 pub mod plan;
 pub(crate) mod routing;
 pub(crate) mod scope;

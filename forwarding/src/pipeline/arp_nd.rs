@@ -11,12 +11,27 @@ use types::{MacAddr, PacketSender};
 use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
-use super::{Outcome, Pipeline};
+use super::Outcome;
+use super::output::Output;
+use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
 use crate::neighbors::conflicts::AddressConflict;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+pub(super) struct NeighborDiscovery<'a, 'o, O> {
+    env: &'a BatchEnv,
+    output: &'a mut Output<'o, O>,
+}
+
+impl<'a, 'o, O: Outbox> NeighborDiscovery<'a, 'o, O> {
+    pub(super) const fn new(output: &'a mut Output<'o, O>) -> Self {
+        Self {
+            env: output.env,
+            output,
+        }
+    }
+
     /// Handles an ARP packet: learns the sender, and replies to requests for the router's addresses.
     pub(super) fn handle_arp(&mut self, interface: &Interface, packet: arp::Packet) -> Outcome {
         if interface.plan.encapsulation.is_point_to_point() {
@@ -49,7 +64,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
                 let ours = arp::HostAddresses { mac, ip };
                 if is_unicast_mac(sender.mac) && !self.env.topology.is_router_address(sender_ip) {
-                    build::arp_reply(&mut self.state.frame_buffer, ours, sender);
+                    build::arp_reply(self.output.frame_buffer, ours, sender);
                     self.send_generated_control_frame(interface);
                     return Outcome::Sent;
                 }
@@ -108,7 +123,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         if requester.is_unspecified() {
             // Duplicate address detection for a router address: defend it with an advertisement to all nodes.
-            build::unsolicited_na(&mut self.state.frame_buffer, ours);
+            build::unsolicited_na(self.output.frame_buffer, ours);
             self.send_generated_control_frame(interface);
             return Outcome::Sent;
         }
@@ -120,7 +135,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             mac: requester_mac,
             ip: requester,
         };
-        build::neighbor_advertisement(&mut self.state.frame_buffer, ours, requester);
+        build::neighbor_advertisement(self.output.frame_buffer, ours, requester);
         self.send_generated_control_frame(interface);
         Outcome::Sent
     }
@@ -128,7 +143,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// The MAC address with which this node currently replies for `address` on `interface`, if it does.
     fn mac_for_arp_or_nd_reply(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         match self.env.topology.own_address_on(interface, address) {
-            Some(own) if self.answers_arp_and_nd_for(interface, own) => {
+            Some(own) if self.env.answers_arp_and_nd_for(interface, own) => {
                 Some(interface.mac_for(own.kind, address))
             }
             Some(_) | None => self.env.proxy_arp_mac(interface, address),
@@ -139,10 +154,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn check_address_conflict(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
         let own = self.env.topology.own_address_on(interface, address);
         let is_served_here = own.is_some_and(|own| {
-            own.kind == AddressKind::Virtual && self.answers_arp_and_nd_for(interface, own)
+            own.kind == AddressKind::Virtual && self.env.answers_arp_and_nd_for(interface, own)
         });
         if is_served_here && is_unicast_mac(mac) {
-            self.out.report_address_conflict(AddressConflict {
+            self.output.out.report_address_conflict(AddressConflict {
                 interface: interface.plan.giid,
                 ip: address,
                 mac,
@@ -167,15 +182,35 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !interface.plan.encapsulation.is_pppoe()
             && is_unicast_mac(mac)
             && is_unicast(ip)
-            && self.may_send_to_neighbor_actor(sender)
+            && self.output.neighbors().may_send_to_neighbor_actor(sender)
         {
-            self.out.notify_neighbor_actor(Event::Received {
+            self.output.out.notify_neighbor_actor(Event::Received {
                 interface: interface.plan.giid,
                 ip,
                 mac,
                 kind,
             });
         }
+    }
+
+    /// Sends the reply in the frame buffer.
+    fn send_generated_control_frame(&mut self, interface: &Interface) {
+        self.env
+            .set_source_of_generated_frame(interface, self.output.frame_buffer);
+        let frame = &*self.output.frame_buffer;
+        self.output
+            .out
+            .transmit_control(interface.port, frame, Offload::None);
+    }
+}
+
+impl BatchEnv {
+    /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
+    fn proxy_arp_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
+        let rules = self.topology.plan.policy.nat();
+        (self.role_on(interface).is_forwarding()
+            && rules.has_proxy_arp_for(interface.plan.giid, address))
+        .then(|| interface.source_mac_for_forwarding(address))
     }
 }
 

@@ -13,23 +13,54 @@
 use session::table::{Session, SessionMatch};
 use types::{DropReason, FlowKey, GroupId};
 
-use super::{Outcome, Packet, Pipeline};
+use super::Outcome;
+use super::output::Output;
+use super::packet::Packet;
+use super::sessions::Sessions;
+use super::sessions::offload::fast_path_traffic;
 use crate::model::plan::Interface;
-use crate::state::offload::fast_path_traffic;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl Sessions {
     /// Whether the session belongs to a redundancy group that this node does not forward for.
-    pub(super) fn is_owned_by_peer(&self, hit: SessionMatch) -> bool {
-        let session = self.state.table.get(hit.slot);
-        session.is_some_and(|session| !self.env.roles[session.id().group()].is_forwarding())
+    pub(super) fn is_owned_by_peer(&self, env: &BatchEnv, hit: SessionMatch) -> bool {
+        let session = self.table.get(hit.slot);
+        session.is_some_and(|session| !env.roles[session.id().group()].is_forwarding())
     }
 
+    /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
+    pub(super) fn offer_session_to_peer(
+        &mut self,
+        output: &Output<'_, impl Outbox>,
+        interface: &Interface,
+        hit: SessionMatch,
+        packets: u64,
+    ) {
+        let (out, verified) = (
+            &*output.out,
+            &output.env.shared.interfaces_verified_on_standby,
+        );
+        let volume =
+            |session: &Session, direction| fast_path_traffic(out, session, direction).volume;
+        let is_reachable = |egress| verified.lock().contains(&egress);
+        let table = &mut self.table;
+        table.offer_transfer_to_unload_ha_links(
+            hit,
+            packets,
+            interface.plan.group,
+            is_reachable,
+            volume,
+        );
+    }
+}
+
+impl BatchEnv {
     /// Whether a new session for `key` would belong to a redundancy group that this node does not forward for.
     pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
-        let roles = &self.env.roles;
+        let roles = &self.roles;
         let is_elsewhere = |group: GroupId| !roles[group].is_forwarding();
-        let decide = || self.env.decider().decide(interface, key);
+        let decide = || self.decider().decide(interface, key);
         roles.is_any_standby() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
@@ -39,30 +70,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> bool {
-        !self.env.role_on(interface).is_forwarding() && packet.ip.dst_mac != interface.mac
+        !self.role_on(interface).is_forwarding() && packet.ip.dst_mac != interface.mac
     }
+}
 
-    /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
-    pub(super) fn offer_session_to_peer(
-        &mut self,
-        interface: &Interface,
-        hit: SessionMatch,
-        packets: u64,
-    ) {
-        let (out, verified) = (&*self.out, &self.env.shared.interfaces_verified_on_standby);
-        let volume =
-            |session: &Session, direction| fast_path_traffic(out, session, direction).volume;
-        let is_reachable = |egress| verified.lock().contains(&egress);
-        let table = &mut self.state.table;
-        table.offer_transfer_to_unload_ha_links(
-            hit,
-            packets,
-            interface.plan.group,
-            is_reachable,
-            volume,
-        );
-    }
-
+impl<O: Outbox> Output<'_, O> {
     /// Sends a packet unchanged to the other node. A packet that came over the fabric is dropped instead, because
     /// neither node forwards for its group.
     pub(super) fn relay_to_owner_node(
@@ -70,7 +82,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.was_relayed_by_peer_node(interface, packet) {
+        if self.env.was_relayed_by_peer_node(interface, packet) {
             return Err(DropReason::Standby);
         }
         let giid = interface.plan.giid;

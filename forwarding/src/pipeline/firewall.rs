@@ -1,17 +1,15 @@
-//! Carries out what a firewall rule adds to a decision: its rate limit, its log entry and the reply of `reject`.
+//! Carries out what a firewall rule adds to a decision: its rate limit and its log entry.
 
 use session::policy::{FirewallRule, Refusal};
 use session::{AllowVerdict, PolicyIngress};
-use types::{DropReason, FlowKey, Giid, Name, SessionSyncState};
-use wire::icmp::ErrorCause;
-use wire::{Payload, build};
+use types::{DropReason, FlowKey, Giid, Name};
+use wire::Payload;
 
-use super::decision::ingress_of;
-use super::punt::flow_of;
-use super::{Packet, Pipeline};
+use super::packet::Packet;
+use crate::decision::ingress_of;
+use crate::model::flow::flow_of;
 use crate::model::plan::Interface;
 use crate::state::env::BatchEnv;
-use crate::state::outbox::Outbox;
 use crate::stats::rule_log::RuleEvent;
 
 type IngressAndTenant<'a> = (Giid, Option<&'a Name>);
@@ -68,7 +66,7 @@ impl BatchEnv {
         default: Result<(), DropReason>,
     ) -> Result<(), DropReason> {
         let (decider, key, from) = (
-            self.decider().sent_by(packet),
+            self.decider().sent_by(packet.ip.src_mac),
             flow_of(&packet.ip),
             ingress_of(interface),
         );
@@ -118,39 +116,6 @@ impl BatchEnv {
                 tenant: tenant.cloned(),
                 key: *key,
             });
-        }
-    }
-}
-
-impl<O: Outbox> Pipeline<'_, O> {
-    /// Answers a packet that a `reject` rule refused: TCP with a reset, the rest with "administratively prohibited".
-    pub(super) fn send_rejection(&mut self, interface: &Interface, packet: &Packet<'_>) {
-        let env = self.env;
-        // Without a route back, the source is probably spoofed.
-        let back = env.decider().reply_hop(interface, &flow_of(&packet.ip));
-        if back.is_err() || env.topology.is_broadcast(packet.ip.src) {
-            return;
-        }
-        if self.may_peer_restore_session_of(packet) {
-            return;
-        }
-        let Payload::Tcp { flags, .. } = packet.ip.payload else {
-            return self.send_icmp_error(packet, ErrorCause::Prohibited);
-        };
-        // After a takeover, the segment may be a reply of a session that has not arrived yet (invariant 7).
-        let is_settled = |group| {
-            !env.roles[group].is_active()
-                || env.shared.sync_state(group) == SessionSyncState::Complete
-        };
-        let mut groups = env.topology.interfaces.iter().map(|it| it.plan.group);
-        let is_opening = flags.syn() && !flags.ack();
-        if !is_opening && !groups.all(is_settled) {
-            return;
-        }
-        if self.may_send_icmp_error(packet)
-            && build::tcp_reset(&mut self.state.frame_buffer, &packet.ip)
-        {
-            self.send_generated_frame(interface);
         }
     }
 }

@@ -9,9 +9,10 @@ use session::SegmentKind;
 use types::{DropReason, FlowKey};
 use wire::Payload;
 
-use super::session_lookup::classify_tcp_segment;
-use super::{Outcome, Packet, Pipeline};
+use super::packet::{Packet, classify_tcp_segment};
+use super::{Outcome, Pipeline};
 use crate::model::plan::Interface;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -23,7 +24,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         let key = packet.ip.flow_key();
-        let key = key.filter(|_| self.may_forward_flooded_on_standby(interface, packet));
+        let key = key.filter(|_| self.env.may_forward_flooded_on_standby(interface, packet));
         self.steer_flow(interface, packet, &key.ok_or(DropReason::Standby)?)
     }
 
@@ -35,13 +36,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let hit = self.state.table.lookup(key).ok_or(DropReason::Standby)?;
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
-        let passes = self.may_forward_flooded_on_standby(interface, packet)
+        let hit = self.sessions.table.lookup(key).ok_or(DropReason::Standby)?;
+        let session = self
+            .sessions
+            .table
+            .get(hit.slot)
+            .ok_or(DropReason::Standby)?;
+        let passes = self.env.may_forward_flooded_on_standby(interface, packet)
             && session.is_established_and_offloadable()
             && session.svr_state().is_none()
-            && !self.is_local_service_session(hit)
-            && !self.is_tunnel_session(hit)
+            && !self.sessions.is_local_service_session(self.env, hit)
+            && !self.sessions.is_tunnel_session(self.env, hit)
             && session.ingress_interface(hit.direction) == interface.plan.giid;
         match classify_tcp_segment(&packet.ip) {
             Ok(segment @ (None | Some(SegmentKind::Ack))) if passes => {
@@ -50,11 +55,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             Ok(_) | Err(_) => Err(DropReason::Standby),
         }
     }
+}
 
+impl BatchEnv {
     fn may_forward_flooded_on_standby(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
-        self.env.shared.standby_forwards_flooded_frames[interface.plan.group]
-            .load(Ordering::Relaxed)
-            && !self.env.roles.is_any_forwarding()
+        self.shared.standby_forwards_flooded_frames[interface.plan.group].load(Ordering::Relaxed)
+            && !self.roles.is_any_forwarding()
             && packet.ip.fragment.is_none()
             && !matches!(packet.ip.payload, Payload::IcmpError(_))
     }

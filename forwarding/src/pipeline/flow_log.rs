@@ -5,11 +5,11 @@ use session::{AllowVerdict, PolicyIngress, Session};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::decision::ingress_of;
-use super::punt::flow_of;
+use super::sessions::offload::fast_path_traffic;
+use crate::decision::{FlowClass, ingress_of};
+use crate::model::flow::flow_of;
 use crate::model::plan::PortIndex;
 use crate::state::env::BatchEnv;
-use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord, echo_request_type_and_code};
 use crate::stats::recent_drops::RecentDrop;
@@ -137,8 +137,10 @@ impl BatchEnv {
         let policy = &self.topology.plan.policy;
         let is_translated = self.decider().find_destination_nat(from, key).is_some();
         let is_transit = is_translated
-            || !self.topology.is_router_address(key.dst.ip)
-            || policy.matches_port_forward(key);
+            || !matches!(
+                self.decider().classify_destination(key),
+                FlowClass::Router(_)
+            );
         let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
         let tenant = selection.tenant;
         let is_denied = reason == DropReason::AccessDenied;

@@ -3,7 +3,8 @@
 
 use types::{DropReason, FlowKey};
 
-use super::{Outcome, Packet, Pipeline};
+use super::packet::Packet;
+use super::{Outcome, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, PipelineStage};
 
@@ -16,21 +17,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
-        let mode = self.steering_mode_for(interface, key);
+        let mode = self.env.steering_mode_for(interface, key);
         let Some(former) = self.env.shared.steering.previous_shard(key, mode) else {
             return Ok(None);
         };
-        if self.state.table.lookup(key).is_some() {
+        if self.sessions.table.lookup(key).is_some() {
             return Ok(None);
         }
         if former == self.env.shard_index {
-            if let Some(session) = self.state.resharding_migration.take_session(key) {
-                self.state
-                    .accept_migrated(vec![session], self.env, self.out);
+            if let Some(session) = self.sessions.resharding_migration.take_session(key) {
+                self.sessions
+                    .accept_migrated(vec![session], self.env, self.output.out);
             }
             return Ok(None);
         }
-        self.hand_to_shard(former, packet, PipelineStage::FetchingSession(*key))
+        self.output
+            .hand_to_shard(former, packet, PipelineStage::FetchingSession(*key))
     }
 
     /// Runs on a flow's previous shard: sends the session to its new owner, followed by the packet that requested it.
@@ -41,15 +43,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let steering = &self.env.shared.steering;
-        let owner = steering.owner_shard(key, self.steering_mode_for(interface, key));
-        if let Some(session) = self.state.resharding_migration.take_session(key)
+        let owner = steering.owner_shard(key, self.env.steering_mode_for(interface, key));
+        if let Some(session) = self.sessions.resharding_migration.take_session(key)
             && !self
-                .state
-                .send_sessions(owner, vec![session], self.env, self.out)
+                .sessions
+                .send_sessions(owner, vec![session], self.env, self.output.out)
         {
             return Err(DropReason::QueueFull);
         }
-        match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))? {
+        match self
+            .output
+            .hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))?
+        {
             Some(elsewhere) => Ok(elsewhere),
             None => self.process_flow(interface, packet, key),
         }

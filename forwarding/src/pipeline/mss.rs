@@ -3,7 +3,7 @@
 use types::{EnforcedMss, Giid};
 use wire::{Payload, rewrite};
 
-use super::Packet;
+use super::packet::Packet;
 use crate::model::plan::{Interface, Topology};
 
 /// Lowers the MSS option of a SYN or SYN-ACK to the smaller limit of its two interfaces.

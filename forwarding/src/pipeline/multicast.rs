@@ -9,17 +9,32 @@ use multicast::{Family, Route};
 use types::{DropReason, Giid, MacAddr, Protocol};
 use wire::{IpPacket, rewrite};
 
-use super::egress::check_mtu;
-use super::ingress::check_source_not_martian;
-use super::punt::{complete_checksum_and_unpad, flow_of};
-use super::{Outcome, Packet, Pipeline};
+use super::Outcome;
+use super::output::Output;
+use super::output::egress::check_mtu;
+use super::packet::{Packet, complete_checksum_and_unpad};
 use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
+use crate::model::flow::flow_of;
+use crate::model::martian::check_source_not_martian;
 use crate::model::plan::Interface;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::PuntService;
 
-impl<O: Outbox> Pipeline<'_, O> {
+pub(super) struct Multicast<'a, 'o, O> {
+    env: &'a BatchEnv,
+    output: &'a mut Output<'o, O>,
+}
+
+impl<'a, 'o, O: Outbox> Multicast<'a, 'o, O> {
+    pub(super) const fn new(output: &'a mut Output<'o, O>) -> Self {
+        Self {
+            env: output.env,
+            output,
+        }
+    }
+
     /// Handles IGMP, MLD, mDNS and packets to routable groups. Returns `None` for other group frames.
     pub(super) fn handle_multicast(
         &mut self,
@@ -28,15 +43,25 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Option<Outcome>, DropReason> {
         if wire::membership::is_igmp_or_mld(packet.frame, &packet.ip) {
             let is_query = wire::membership::is_query(packet.frame, &packet.ip);
-            if is_query && self.may_send_to_neighbor_actor(self.env.sender_of(packet)) {
-                self.out.report_multicast_query(interface.plan.giid);
+            if is_query
+                && self
+                    .output
+                    .neighbors()
+                    .may_send_to_neighbor_actor(self.env.sender_of(packet))
+            {
+                self.output.out.report_multicast_query(interface.plan.giid);
             }
-            self.punt_to_service(PuntService::Membership, interface, packet)?;
+            self.output
+                .punt()
+                .punt_to_service(PuntService::Membership, interface, packet)?;
             // Without multicast routing, the reports of hosts and of the other node are for the switch. They are no drops.
             return Ok(Some(Outcome::Consumed));
         }
         if wire::mdns::is_multicast_dns(&packet.ip) {
-            let is_taken = self.punt_to_service(PuntService::Mdns, interface, packet)?;
+            let is_taken =
+                self.output
+                    .punt()
+                    .punt_to_service(PuntService::Mdns, interface, packet)?;
             return Ok(is_taken.then_some(Outcome::Consumed));
         }
         if !multicast::is_routable_group(packet.ip.dst) {
@@ -44,25 +69,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.route_multicast(interface, packet)
             .map(|()| Some(Outcome::Sent))
-    }
-
-    /// Whether a packet from FRR may be sent. IGMP may not, because the node sends its own, nor may PIM on a passive
-    /// interface. A PIM Register carries data, so the rendezvous point must be a permitted receiver.
-    pub(super) fn is_frr_packet_allowed(
-        &self,
-        interface: &Interface,
-        packet: &Packet<'_>,
-    ) -> Result<bool, DropReason> {
-        let (env, giid) = (self.env, interface.plan.giid);
-        if packet.ip.protocol != Protocol::PIM {
-            return Ok(packet.ip.protocol != Protocol::IGMP);
-        }
-        if let Some(group) = wire::pim::group_of_register_message(packet.frame, &packet.ip) {
-            let table = env.shared.multicast.table.load();
-            table.plan.check_receiver(giid, packet.ip.dst, group)?;
-        }
-        let filter = env.routing.frr_packet_filter.as_ref();
-        Ok(filter.is_some_and(|it| it.pim_interfaces.contains(&giid)))
     }
 
     fn route_multicast(
@@ -131,9 +137,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_sample = sampler.should_copy_to_pimd(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
         let class = (PuntService::PimData, is_sample.into());
-        let admit = || self.check_punt_rate(class, interface, packet);
+        let admit = || env.check_punt_rate(class, interface, packet);
         if (is_sample || route.is_some_and(|it| it.needs_pim_register)) && admit().is_ok() {
-            let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
+            let _forwarded_anyway = self.output.out.punt(giid, packet.frame, packet.offload);
         }
     }
 
@@ -149,7 +155,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             IpAddr::V6(group) => MacAddr::multicast_v6(group),
         };
         rewrite::decrement_ttl(packet.frame, &packet.ip)?;
-        self.shape_as_upload(packet.ip.src);
+        self.output.shape_as_upload(packet.ip.src);
         let (mut is_sent, mut failure, mut unsent) = (false, None, DropReason::MulticastNoReceiver);
         for egress in interfaces.filter_map(|it| env.topology.by_giid(it)) {
             // A draining node must not send, because its successor forwards the same packet.
@@ -158,10 +164,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 continue;
             }
             rewrite::set_macs(packet.frame, mac, egress.source_mac_for_forwarding(group));
-            match self.transmit(packet, egress.port, check_mtu(packet, egress.plan.mtu)) {
+            match self
+                .output
+                .transmit(packet, egress.port, check_mtu(packet, egress.plan.mtu))
+            {
                 Ok(()) => {
                     is_sent = true;
-                    self.report_first_packet_of_epoch(egress.port);
+                    self.output.report_first_packet_of_epoch(egress.port);
                 }
                 Err(reason) => failure = Some(reason),
             }
@@ -174,5 +183,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         env.counters.packets_forwarded.add(1);
         Ok(())
+    }
+}
+
+impl BatchEnv {
+    /// Whether a packet from FRR may be sent. IGMP may not, because the node sends its own, nor may PIM on a passive
+    /// interface. A PIM Register carries data, so the rendezvous point must be a permitted receiver.
+    pub(super) fn is_frr_packet_allowed(
+        &self,
+        interface: &Interface,
+        packet: &Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        let giid = interface.plan.giid;
+        if packet.ip.protocol != Protocol::PIM {
+            return Ok(packet.ip.protocol != Protocol::IGMP);
+        }
+        if let Some(group) = wire::pim::group_of_register_message(packet.frame, &packet.ip) {
+            let table = self.shared.multicast.table.load();
+            table.plan.check_receiver(giid, packet.ip.dst, group)?;
+        }
+        let filter = self.routing.frr_packet_filter.as_ref();
+        Ok(filter.is_some_and(|it| it.pim_interfaces.contains(&giid)))
     }
 }

@@ -1,17 +1,14 @@
-//! Takes the responses to ping, service-ping and traceroute out of the pipeline.
+//! Takes the responses to ping, service-ping, traceroute and path probes out of the pipeline.
 
 use types::FlowKey;
 use wire::packet::{IpPacket, parse};
 use wire::{Frame, Payload};
 
-use super::{Packet, flow_of};
+use super::packet::Packet;
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
+use crate::model::flow::flow_of;
+use crate::neighbors::path_probes::PROBE_ECHO_ID;
 use crate::state::env::BatchEnv;
-
-/// Whether `key` may be the reply flow of an operator's echo request.
-pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
-    key.dst.port == PING_ID && key.protocol.is_icmp()
-}
 
 impl BatchEnv {
     /// Consumes `packet` if it is a response to a ping from the router's own address. Returns whether it did.
@@ -72,4 +69,25 @@ impl BatchEnv {
         let mut pending = self.shared.unanswered_pings.lock();
         pending.deliver(reply, sequence, response)
     }
+
+    /// Consumes `packet` if it is the reply to a service path's reachability probe. Returns whether it did.
+    pub(super) fn consume_probe_reply(&self, packet: &Packet<'_>) -> bool {
+        let ip = &packet.ip;
+        let Payload::Echo { request, id } = ip.payload else {
+            return false;
+        };
+        if request || id != PROBE_ECHO_ID || !self.topology.is_router_address(ip.dst) {
+            return false;
+        }
+        let Some(&[.., high, low]) = ip.l4(packet.frame).first_chunk::<8>() else {
+            return false;
+        };
+        let mut probes = self.shared.path_probes.lock();
+        probes.record_reply(ip.src, u16::from_be_bytes([high, low]), self.now)
+    }
+}
+
+/// Whether `key` may be the reply flow of an operator's echo request.
+pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
+    key.dst.port == PING_ID && key.protocol.is_icmp()
 }

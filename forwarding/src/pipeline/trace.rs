@@ -5,13 +5,18 @@ use types::{DropReason, Endpoint, FlowKey, Hop, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload};
 
-use super::Pipeline;
-use super::admission::drop_reason_of;
-use super::classify::reply_key;
-use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress_of};
-use super::ingress::check_addresses;
-use super::nat_rules::Redirect;
-use super::port_choice::SourcePortChoice;
+use super::output::Output;
+use super::output::punt::is_subject_to_firewall;
+use super::sessions::Sessions;
+use super::sessions::admission::drop_reason_of;
+use super::sessions::port_choice::SourcePortChoice;
+use super::svr::Peering;
+use crate::decision::nat_rules::Redirect;
+use crate::decision::{
+    CurrentPath, FlowClass, FlowMatcher, SessionDecision, SessionPath, ingress_of,
+};
+use crate::model::flow::{DHCP_SERVER_PORT, reply_key};
+use crate::model::martian::check_addresses;
 use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
 use crate::model::tunnel::Tunnel;
@@ -19,10 +24,36 @@ use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
 use crate::state::steering::SteeringMode;
+use crate::state::svr::SvrState;
 
 const MAX_ALLOWING_RULES_IN_TRACE: usize = 5;
 
-impl<O: Outbox> Pipeline<'_, O> {
+pub(crate) struct Tracer<'a, 'o, O> {
+    env: &'a BatchEnv,
+    /// Only for the choice of a path and its waypoints.
+    svr: &'a mut SvrState,
+    sessions: &'a mut Sessions,
+    output: &'a mut Output<'o, O>,
+}
+
+impl<'a, 'o, O: Outbox> Tracer<'a, 'o, O> {
+    pub(super) const fn new(
+        svr: &'a mut SvrState,
+        sessions: &'a mut Sessions,
+        output: &'a mut Output<'o, O>,
+    ) -> Self {
+        Self {
+            env: output.env,
+            svr,
+            sessions,
+            output,
+        }
+    }
+
+    const fn peering(&mut self) -> Peering<'_, 'o, O> {
+        Peering::new(self.svr, self.sessions, self.output)
+    }
+
     /// Evaluates how the first packet of the queried flow would be handled; `None` if another shard owns the flow. If
     /// the query has a candidate configuration, `self.env` must hold it.
     pub(crate) fn trace(&mut self, query: &TraceQuery, running: &Topology) -> Option<Trace> {
@@ -30,7 +61,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(interface) = env.ingress_for_query(query) else {
             return Some(Trace::default());
         };
-        let known = self.state.table.lookup(key);
+        let known = self.sessions.table.lookup(key);
         if known.is_none() && !self.is_owner_shard_of_new_flow(interface, key) {
             return None;
         }
@@ -40,42 +71,40 @@ impl<O: Outbox> Pipeline<'_, O> {
             tenant: policy.tenant(&ingress_of(interface), key.src.ip).cloned(),
             is_tenant_from_interface: interface.plan.tenant.is_some(),
             is_standby: !env.roles.is_any_forwarding()
-                || self.would_be_owned_by_peer(interface, key),
-            session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
+                || env.would_be_owned_by_peer(interface, key),
+            session: known.and_then(|hit| Some(self.sessions.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
-        if let Some(tunnel) = env.topology.tunnel_receiving(interface, key)
-            && known.is_none_or(|it| self.is_tunnel_session(it))
-        {
+        let matchers = if self.sessions.may_tunnel_receive(env, known) {
+            &FlowMatcher::ORDER
+        } else {
+            FlowMatcher::after_tunnels()
+        };
+        let class = env.classify_flow(interface, key, matchers);
+        if let FlowClass::Tunnel(tunnel) = class {
             let result = env.trace_flow_to_tunnel(tunnel, interface, key, &mut trace);
             trace.drop_reason = result.err();
             return Some(trace);
         }
         let is_reply = known.is_some_and(|hit| hit.direction == types::Direction::Reverse);
-        if let Some(redirect) = env
-            .decider()
-            .find_redirect(interface, key)
-            .filter(|_| !is_reply)
-        {
+        let redirect = env.decider().find_redirect(interface, key);
+        if let Some(redirect) = redirect.filter(|_| !is_reply) {
             trace.is_for_router = true;
             let result = self.trace_redirect(interface, key, redirect, &mut trace);
             trace.drop_reason = result.err();
             return Some(trace);
         }
-        let own = env.topology.own_address(key.dst.ip);
-        let hop = match (known.filter(|_| query.uncommitted_config.is_none()), own) {
-            (Some(hit), _) if self.is_local_service_session(hit) => {
-                let session = self.state.table.get(hit.slot);
+        let hop = match (known.filter(|_| query.uncommitted_config.is_none()), class) {
+            (Some(hit), _) if self.sessions.is_local_service_session(env, hit) => {
+                let session = self.sessions.table.get(hit.slot);
                 trace.service = session.map(|it| it.service().clone());
-                trace.drop_reason = self.check_arrival_interface(hit, interface).err();
+                let checked = self.sessions.check_arrival_interface(env, hit, interface);
+                trace.drop_reason = checked.err();
                 trace.is_for_router = true;
                 return Some(trace);
             }
             (Some(hit), _) => self.trace_existing_session(interface, hit, &mut trace),
-            (None, Some(own))
-                if !self.is_hairpin_target(interface, key)
-                    && !env.decider().is_port_forwarded(interface, key) =>
-            {
+            (None, FlowClass::Router(own)) => {
                 let result = env.trace_flow_to_router(interface, key, own, &mut trace);
                 trace.drop_reason = result.err();
                 trace.is_for_router = true;
@@ -96,7 +125,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             Some(dst) if dst != key.dst => {
                 steering.owner_shard(&FlowKey { dst, ..*key }, SteeringMode::Inside)
             }
-            Some(_) | None => steering.owner_shard(key, self.steering_mode_for(interface, key)),
+            Some(_) | None => steering.owner_shard(key, self.env.steering_mode_for(interface, key)),
         };
         owner == self.env.shard_index
     }
@@ -108,11 +137,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         trace: &mut Trace,
     ) -> Result<(Hop, bool), DropReason> {
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         if session.is_relayed() {
             self.trace_sender_of_relayed_flow(hit, trace);
         } else {
-            self.check_arrival_interface(hit, interface)?;
+            self.sessions
+                .check_arrival_interface(self.env, hit, interface)?;
         }
         let key = session.key(hit.direction);
         let leaving = session.translated_key(hit.direction);
@@ -152,10 +182,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Sets the tenant and the ingress interface of a flow that comes from one peer and goes to another.
     fn trace_sender_of_relayed_flow(&self, hit: SessionMatch, trace: &mut Trace) -> Option<()> {
-        let table = &self.state.table;
+        let table = &self.sessions.table;
         trace.tenant = table.get(hit.slot)?.tenant().cloned();
         trace.is_tenant_from_interface = false;
-        let other = table.get(self.other_leg_of(hit.slot)?)?;
+        let other = table.get(self.sessions.other_leg_of(hit.slot)?)?;
         let from_peer = other.svr_state()?.peering.end.direction_from_peer();
         let ingress = self
             .env
@@ -191,7 +221,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         env.trace_flow_to_router(interface, &FlowKey { dst, ..*key }, own, trace)
     }
 
-    /// Fills `trace` for a new transit flow, with the checks of [`Pipeline::open_session`] in the same order. Returns
+    /// Fills `trace` for a new transit flow, with the checks of `Pipeline::open_session` in the same order. Returns
     /// the next hop, and whether it is live.
     fn trace_new_transit_flow(
         &mut self,
@@ -238,8 +268,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.predict_session_limit_drop(key)?;
-            let setup =
-                self.setup_peer_session(interface, key, preference, decision.verdict.service)?;
+            let (mut peering, service) = (self.peering(), decision.verdict.service);
+            let setup = peering.setup_peer_session(interface, key, preference, service)?;
             trace.route = setup.svr_info.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
                 is_encrypted: it.encrypted,
@@ -259,8 +289,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn predict_session_limit_drop(&mut self, key: &FlowKey) -> Result<(), DropReason> {
-        let shortage = self.state.table.exceeded_limit(key.src.ip);
-        let shortage = shortage.filter(|it| !self.can_evict_session_for(key, *it));
+        let shortage = self.sessions.table.exceeded_limit(key.src.ip);
+        let shortage =
+            shortage.filter(|it| !self.sessions.can_evict_session_for(self.env, key, *it));
         shortage.map(drop_reason_of).map_or(Ok(()), Err)
     }
 
@@ -279,7 +310,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let checked = SourcePortChoice::new(self.env, &inside, external, path.port_mode)
             .check_port_available();
         if checked == Err(DropReason::NatExhausted)
-            && self.can_evict_session_for(&inside, Shortage::NatPorts(external))
+            && self
+                .sessions
+                .can_evict_session_for(self.env, &inside, Shortage::NatPorts(external))
         {
             return Ok(());
         }
@@ -322,7 +355,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             (true, true) => NextHopState::Resolved,
             (true, false) => NextHopState::Failing,
             (false, _) if can_ask => {
-                self.request_neighbor_resolution(hop.into());
+                self.output
+                    .neighbors()
+                    .request_neighbor_resolution(hop.into());
                 NextHopState::Resolving
             }
             (false, _) => NextHopState::Unresolved,
@@ -396,7 +431,7 @@ impl BatchEnv {
         decision.map(drop).map_err(DropReason::from)
     }
 
-    /// Predicts the result of [`Pipeline::handle_packet_for_router`] on the active node for a flow to one of the router's own
+    /// Predicts the result of `LocalDelivery::handle_packet_for_router` on the active node for a flow to one of the router's own
     /// addresses.
     fn trace_flow_to_router(
         &self,
@@ -455,7 +490,7 @@ impl BatchEnv {
             tenant: policy.tenant(&ingress_of(interface), key.src.ip),
         };
         let services: &[_] = match (key.protocol, key.dst.port) {
-            (Protocol::UDP, super::punt::DHCP_SERVER_PORT) if key.dst.ip.is_ipv4() => {
+            (Protocol::UDP, DHCP_SERVER_PORT) if key.dst.ip.is_ipv4() => {
                 &[PuntService::DhcpServer, PuntService::Host]
             }
             (Protocol::TCP | Protocol::UDP, _) => &[PuntService::Dns, PuntService::Host],
@@ -472,7 +507,7 @@ impl BatchEnv {
                 PuntVerdict::AcceptIfRuleAllows(_) => denied,
                 PuntVerdict::Accept | PuntVerdict::AcceptClass(_) => Ok(()),
             };
-            if super::punt::is_subject_to_firewall(*service, key) {
+            if is_subject_to_firewall(*service, key) {
                 result = rules(result);
             }
             Some(result.and(self.decider().reply_hop(interface, key).map(drop)))

@@ -9,18 +9,23 @@ use session::table::{NewSession, SessionMatch};
 use types::{Direction, DropReason, FlowKey, Hop, Protocol, Resource};
 use wire::Payload;
 use wire::icmp::ErrorCause;
+use wire::packet::IcmpError;
 
-use super::egress::{MtuCheckResult, check_mtu};
-use super::outbound::forward_direction_match;
-use super::tunnel_path::TunnelPath;
-use super::{Outcome, Packet, Pipeline};
+use super::Outcome;
+use super::output::Output;
+use super::output::egress::{MtuCheckResult, check_mtu};
+use super::packet::Packet;
+use super::revalidate::Revalidator;
+use super::sessions::{Sessions, forward_direction_match};
+use crate::decision::tunnel_path::TunnelPath;
 use crate::model::plan::Interface;
 use crate::model::tunnel::Tunnel;
+use crate::state::env::BatchEnv;
 use crate::state::nat_batch::NatUpdateBatch;
 use crate::state::outbox::{Outbox, PipelineStage};
-use crate::state::router_sessions::{TUNNEL_SESSION_NAME, tunnel_of_session};
+use crate::state::router_sessions::TUNNEL_SESSION_NAME;
 use crate::state::steering::SteeringMode;
-use crate::state::tunnel_arrivals::LocalEnd;
+use crate::state::tunnel_arrivals::{LocalEnd, TunnelArrivals};
 use crate::stats::sessions::Ending;
 
 /// The packets per second and the burst that a shard passes to a tunnel from one address without a session.
@@ -29,48 +34,56 @@ const SESSIONLESS_RATE_AND_BURST: (u32, u32) = (5_000, 2_000);
 /// latest packet's source, so the packets in flight would otherwise move it back and forth.
 const MIN_AGE_TO_MOVE_MS: u64 = 1_000;
 
-impl<O: Outbox> Pipeline<'_, O> {
-    /// Handles a frame from an outer link. Only UDP and ESP pass: the namespace's ICMP errors can quote plaintext.
-    pub(super) fn handle_outer_link_frame(
-        &mut self,
-        link: &Interface,
-        packet: &mut Packet<'_>,
-    ) -> Result<Outcome, DropReason> {
-        if !matches!(packet.ip.protocol, Protocol::UDP | Protocol::ESP) {
-            return Ok(Outcome::Consumed);
+pub(super) struct Tunnels<'a, 'o, O> {
+    env: &'a BatchEnv,
+    arrivals: &'a mut TunnelArrivals,
+    sessions: &'a mut Sessions,
+    revalidator: Revalidator<'a>,
+    output: &'a mut Output<'o, O>,
+}
+
+/// What remains to be done with a tunnel's packet.
+pub(super) enum TunnelAction {
+    /// Forward it in this session.
+    Forward(SessionMatch),
+    ForwardIcmpError(SessionMatch, IcmpError),
+    Done(Outcome),
+}
+
+impl<'a, 'o, O: Outbox> Tunnels<'a, 'o, O> {
+    pub(super) const fn new(
+        arrivals: &'a mut TunnelArrivals,
+        sessions: &'a mut Sessions,
+        revalidator: Revalidator<'a>,
+        output: &'a mut Output<'o, O>,
+    ) -> Self {
+        Self {
+            env: output.env,
+            arrivals,
+            sessions,
+            revalidator,
+            output,
         }
-        if !self.env.role_on(link).is_forwarding() {
-            return Err(DropReason::Standby);
-        }
-        if packet.ip.fragment.is_some() {
-            return self.steer_fragment(link, packet);
-        }
-        let key = packet.ip.flow_key().ok_or(DropReason::Malformed)?;
-        self.steer_flow(link, packet, &key)
     }
 
-    /// Processes a packet of the flow `key` if it is from or for a VPN program, and otherwise returns `None`.
-    pub(super) fn handle_tunnel_packet(
+    /// Handles a packet of the flow `key` if it is from or for a VPN program, and otherwise returns `None`.
+    pub(super) fn handle_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-    ) -> Option<Result<Outcome, DropReason>> {
+    ) -> Option<Result<TunnelAction, DropReason>> {
         if let Some(tunnel) = Tunnel::of_link(interface) {
             return Some(self.send_from_tunnel(tunnel, packet, key));
         }
         let env = self.env;
         let tunnel = env.topology.tunnel_receiving(interface, key)?;
-        let known = self.lookup_revalidated_session(key);
-        // A host's ESP session takes precedence over a tunnel that accepts any address.
-        known
-            .is_none_or(|it| self.is_tunnel_session(it))
-            .then(|| self.receive_for_tunnel(tunnel, interface, (packet, key), known))
-    }
-
-    pub(super) fn is_tunnel_session(&self, hit: SessionMatch) -> bool {
-        let session = self.state.table.get(hit.slot);
-        session.is_some_and(|it| tunnel_of_session(&self.env.topology, it).is_some())
+        let known = self
+            .revalidator
+            .lookup_revalidated_session(self.sessions, self.output, key);
+        self.sessions
+            .may_tunnel_receive(env, known)
+            .then(|| self.receive_for_tunnel(tunnel, interface, packet, key, known))
     }
 
     fn send_from_tunnel(
@@ -78,28 +91,35 @@ impl<O: Outbox> Pipeline<'_, O> {
         tunnel: Tunnel<'_>,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-    ) -> Result<Outcome, DropReason> {
+    ) -> Result<TunnelAction, DropReason> {
         let env = self.env;
         if !env.role_on(tunnel.link).is_forwarding() {
             return Err(DropReason::Standby);
         }
         if let Some(hit) = self.find_tunnel_session(tunnel, key)? {
-            return self.forward(packet, hit, None);
+            return Ok(TunnelAction::Forward(hit));
         }
         if let Some(path) = env.decider().path_for_ike_delete(tunnel.plan, key) {
-            return self.transmit_local_service_packet(packet, path.hop, key);
+            return self
+                .output
+                .transmit_local_service_packet(packet, path.hop, key)
+                .map(TunnelAction::Done);
         }
-        let used = self.state.tunnel_arrivals.get(key, env.now);
+        let used = self.arrivals.get(key, env.now);
         let path = env.decider().path_for_tunnel_flow(tunnel, key, used)?;
         if let Some(hit) = self.open_tunnel_session(tunnel, key, path) {
-            return self.forward(packet, hit, None);
+            return Ok(TunnelAction::Forward(hit));
         }
         let mtu = env.egress_interface_of(path.hop)?.plan.mtu;
         if check_mtu(packet, mtu) == MtuCheckResult::TooBig {
-            self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
+            self.output
+                .errors()
+                .send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        self.transmit_local_service_packet(packet, path.hop, &path.inbound_key(key).reversed())
+        self.output
+            .transmit_local_service_packet(packet, path.hop, &path.inbound_key(key).reversed())
+            .map(TunnelAction::Done)
     }
 
     /// Finds the session of the VPN program's flow `key`. Ends one that the other node has opened on an unshared uplink.
@@ -108,10 +128,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         tunnel: Tunnel<'_>,
         key: &FlowKey,
     ) -> Result<Option<SessionMatch>, DropReason> {
-        let Some(hit) = self.lookup_revalidated_session(key) else {
+        let Some(hit) =
+            self.revalidator
+                .lookup_revalidated_session(self.sessions, self.output, key)
+        else {
             return Ok(None);
         };
-        let (topology, session) = (&self.env.topology, self.state.table.get(hit.slot));
+        let (topology, session) = (&self.env.topology, self.sessions.table.get(hit.slot));
         let session =
             session.filter(|it| it.ingress_interface(hit.direction) == tunnel.link.plan.giid);
         let session = session.ok_or(DropReason::NatConflict)?;
@@ -119,11 +142,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             && topology
                 .by_giid(session.hop(Direction::Forward).interface)
                 .is_some()
-            && !self.is_owned_by_peer(hit)
+            && !self.sessions.is_owned_by_peer(self.env, hit)
         {
             return Ok(Some(hit));
         }
-        self.end_session(hit.slot, Ending::PathDown);
+        self.sessions
+            .end_session(self.output, hit.slot, Ending::PathDown);
         Ok(None)
     }
 
@@ -135,14 +159,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: TunnelPath,
     ) -> Option<SessionMatch> {
         let (env, link) = (self.env, &tunnel.link.plan);
-        if self.state.table.is_host_with_many_sessions(key.src.ip) {
+        if self.sessions.table.is_host_with_many_sessions(key.src.ip) {
             return None;
         }
-        self.evict_session_if_table_full(key).ok()?;
+        self.sessions
+            .evict_session_if_table_full(self.output, key)
+            .ok()?;
         let reverse = path.inbound_key(key);
         NatUpdateBatch::new(&env.shared, env.now).reserve(&Translation::from_keys(*key, reverse));
         let new = NewSession {
-            id: self.state.session_id_generator.generate(link.group),
+            id: self.sessions.session_id_generator.generate(link.group),
             forward: *key,
             reverse,
             ingress: link.giid,
@@ -156,10 +182,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             opened_unix_ms: env.unix_ms,
             svr_info: None,
         };
-        let opened = self.insert_router_session(new);
-        self.record_session_setup_outcome(key.protocol, opened.is_ok());
+        let opened = self.sessions.insert_router_session(env, new);
+        self.sessions
+            .record_session_setup_outcome(env, key.protocol, opened.is_ok());
         let hit = forward_direction_match(opened.ok()?);
-        self.state.tunnel_arrivals.remove(key);
+        self.arrivals.remove(key);
         Some(hit)
     }
 
@@ -167,31 +194,40 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         tunnel: Tunnel<'_>,
         interface: &Interface,
-        (packet, key): (&mut Packet<'_>, &FlowKey),
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
         known: Option<SessionMatch>,
-    ) -> Result<Outcome, DropReason> {
+    ) -> Result<TunnelAction, DropReason> {
         let env = self.env;
         if !env.role_on(tunnel.link).is_forwarding() {
-            return self.relay_to_owner_node(interface, packet);
+            return self
+                .output
+                .relay_to_owner_node(interface, packet)
+                .map(TunnelAction::Done);
         }
         let Some(hit) = known else {
             let owner = env
                 .shared
                 .steering
                 .owner_shard(&tunnel.plan.outbound_key(key), SteeringMode::Inside);
-            return match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))? {
-                Some(elsewhere) => Ok(elsewhere),
-                None => self.receive_without_session(tunnel, interface, packet, key),
-            };
+            let outcome =
+                match self
+                    .output
+                    .hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))?
+                {
+                    Some(elsewhere) => elsewhere,
+                    None => self.receive_without_session(tunnel, interface, packet, key)?,
+                };
+            return Ok(TunnelAction::Done(outcome));
         };
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         if session.ingress_interface(hit.direction) != interface.plan.giid {
             self.admit_remote_end(tunnel, interface, packet, key)?;
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
-            return self.forward_icmp_error_of_session(packet, &error, hit);
+            return Ok(TunnelAction::ForwardIcmpError(hit, error));
         }
-        self.forward(packet, hit, None)
+        Ok(TunnelAction::Forward(hit))
     }
 
     /// Applies the reverse path check and the firewall rules to a packet for `tunnel`.
@@ -207,7 +243,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let default = decider.default_tunnel_access(tunnel.plan, interface, key.dst.ip);
         let checked = env.check_firewall_for_local_input(interface, packet, default);
         if checked == Err(DropReason::FirewallRejected) {
-            self.send_rejection(interface, packet);
+            self.output.errors().send_rejection(interface, packet);
         }
         checked
     }
@@ -224,11 +260,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.admit_remote_end(tunnel, interface, packet, key)?;
         let (env, outbound) = (self.env, tunnel.plan.outbound_key(key));
-        let limiter = self
-            .state
-            .tunnel_arrivals
-            .limiters
-            .entry(tunnel.link.plan.giid);
+        let limiter = self.arrivals.limiters.entry(tunnel.link.plan.giid);
         let taken =
             limiter
                 .or_default()
@@ -242,7 +274,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             };
             self.follow_remote_end(tunnel, &outbound, end);
         }
-        self.transmit_local_service_packet(
+        self.output.transmit_local_service_packet(
             packet,
             hop_to_vpn_program(tunnel, &outbound),
             &outbound.reversed(),
@@ -252,20 +284,21 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Makes the flow `outbound` leave by `end`, where a packet of its remote end has arrived.
     fn follow_remote_end(&mut self, tunnel: Tunnel<'_>, outbound: &FlowKey, end: LocalEnd) {
         let env = self.env;
-        self.state.tunnel_arrivals.insert(*outbound, end, env.now);
+        self.arrivals.insert(*outbound, end, env.now);
         let path = || {
             env.decider()
                 .path_for_tunnel_flow(tunnel, outbound, Some(end))
         };
         if let Ok(Some(hit)) = self.find_tunnel_session(tunnel, outbound) {
             let age_ms = self
-                .state
+                .sessions
                 .table
                 .get(hit.slot)
                 .map(|it| it.opened_unix_ms().abs_diff(env.unix_ms));
             if age_ms >= Some(MIN_AGE_TO_MOVE_MS) && path().is_ok_and(|it| it.local_end() == end) {
-                self.end_session(hit.slot, Ending::Replaced);
-                self.state.evict_pending_fast_path_flows(self.out);
+                self.sessions
+                    .end_session(self.output, hit.slot, Ending::Replaced);
+                self.sessions.evict_pending_fast_path_flows(self.output.out);
             }
         } else if outbound.protocol == Protocol::ESP
             && tunnel.plan.remote_addresses().is_some()

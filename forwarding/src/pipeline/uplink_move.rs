@@ -8,7 +8,9 @@ use session::table::SessionMatch;
 use types::{Direction, DropReason, FlowKey, Protocol, SessionRecord, TrafficCounts};
 
 use super::Pipeline;
-use super::decision::{CurrentPath, SessionPath};
+use super::output::Output;
+use super::sessions::Sessions;
+use crate::decision::{CurrentPath, SessionPath};
 use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
 
@@ -17,11 +19,15 @@ fn can_either_end_open_session(protocol: Protocol) -> bool {
     protocol != Protocol::TCP && !protocol.is_icmp()
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl Sessions {
     /// Opens the flow of the `ended` session on its best path, if policy would accept its replies as a new inbound flow.
     /// Returns `None` if it opened no session.
-    pub(super) fn reopen_on_best_uplink(&mut self, ended: &SessionRecord) -> Option<()> {
-        let (env, key) = (self.env, &ended.forward);
+    pub(super) fn reopen_on_best_uplink(
+        &mut self,
+        output: &Output<'_, impl Outbox>,
+        ended: &SessionRecord,
+    ) -> Option<()> {
+        let (env, key) = (output.env, &ended.forward);
         if !can_either_end_open_session(key.protocol)
             || ended.reverse.src != key.dst
             || env.topology.is_outer_link(ended.ingress)
@@ -35,16 +41,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         let decision = env.decider().decide(ingress, key).ok()?;
         let path = decision.path.ok().filter(|it| it.destination == key.dst)?;
         decision.group.filter(|it| env.roles[*it].is_forwarding())?;
-        let setup = self.setup_non_svr_session(ingress, key, path).ok()?;
-        let slot = self.insert_session(setup, &decision.verdict, None).ok()?;
+        let setup = self
+            .setup_non_svr_session(output, ingress, key, path)
+            .ok()?;
+        let slot = self
+            .insert_session(env, setup, &decision.verdict, None)
+            .ok()?;
         // The session starts as answered, so that it outlasts the pause until the inside host's next packet.
         let direction = Direction::Reverse;
         let (reply, nothing) = (SessionMatch { slot, direction }, TrafficCounts::default());
-        let table = &mut self.state.table;
+        let table = &mut self.table;
         let _established = table.record_packets(reply, None, nothing, env.now);
         Some(())
     }
+}
 
+impl<O: Outbox> Pipeline<'_, O> {
     /// Finds the outbound session that receives the inbound flow `key` as replies: an answered one between the same
     /// ports, which avoids `interface` because of a failure or a failback. `path` is that of the inbound flow.
     pub(super) fn find_session_that_left_uplink(
@@ -66,7 +78,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let (env, known) = (self.env, self.lookup_revalidated_session(&outbound));
         let has_left = |hit: &SessionMatch| {
-            let session = self.state.table.get(hit.slot)?;
+            let session = self.sessions.table.get(hit.slot)?;
             let (decider, hop) = (env.decider(), session.hop(Direction::Forward));
             let is_elsewhere = hit.direction == Direction::Forward
                 && session.is_established()
@@ -83,7 +95,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(hit) = known.filter(|it| has_left(it) == Some(true)) else {
             return Ok(None);
         };
-        if self.is_owned_by_peer(hit) {
+        if self.sessions.is_owned_by_peer(env, hit) {
             return Err(DropReason::Standby);
         }
         let direction = Direction::Reverse;

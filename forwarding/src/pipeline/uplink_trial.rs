@@ -7,7 +7,8 @@ use std::time::Duration;
 use session::table::{UplinkSample, destination_of};
 use types::{Direction, FlowKey, UplinkEvidence};
 
-use super::Pipeline;
+use super::output::Output;
+use super::sessions::Sessions;
 use crate::model::plan::Interface;
 use crate::model::routing::Routing;
 use crate::state::env::BatchEnv;
@@ -65,27 +66,27 @@ impl BatchEnv {
     }
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
-    pub(super) fn start_trial_timer(&mut self, key: &FlowKey) {
-        let table = &self.state.table;
+impl Sessions {
+    pub(super) fn start_trial_timer(&mut self, env: &BatchEnv, key: &FlowKey) {
+        let table = &self.table;
         if let Some(session) = table.lookup(key).and_then(|it| table.get(it.slot)) {
-            let trial = (session.id(), self.env.now + TRIAL_TIMEOUT);
-            self.state.trial_sessions.push_back(trial);
+            let trial = (session.id(), env.now + TRIAL_TIMEOUT);
+            self.trials.push_back(trial);
         }
     }
 
     /// Ends the trials that have had no answer, so that their next packets take the usual uplink.
-    pub(crate) fn end_unanswered_trials(&mut self) {
-        while let Some(&(id, until)) = self.state.trial_sessions.front()
-            && until <= self.env.now
+    pub(super) fn end_unanswered_trials(&mut self, output: &Output<'_, impl Outbox>) {
+        while let Some(&(id, until)) = self.trials.front()
+            && until <= output.env.now
         {
-            self.state.trial_sessions.pop_front();
-            if let Some(slot) = self.state.table.find(id)
-                && let Some(session) = self.state.table.get(slot)
+            self.trials.pop_front();
+            if let Some(slot) = self.table.find(id)
+                && let Some(session) = self.table.get(slot)
                 && session.traffic_counts(Direction::Reverse).packets == 0
-                && self.env.roles[id.group()].is_active()
+                && output.env.roles[id.group()].is_active()
             {
-                self.end_session(slot, Ending::PathDown);
+                self.end_session(output, slot, Ending::PathDown);
             }
         }
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use session::{FragmentKey, Session};
-use types::{Direction, DropReason, ForwardingState, Instant};
+use session::Session;
+use types::{Direction, ForwardingState, Instant};
 
 use crate::neighbors::table::NeighborKey;
+use crate::pipeline::fast_path_traffic;
 use crate::shard::Shard;
-use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
@@ -27,7 +27,10 @@ impl Shard {
         self.report_uplink_samples();
         let now = self.env.now;
         let reset_at = self.state.offload_counters_reset_at;
-        let (table, ended) = (&mut self.state.table, &mut self.state.ended_sessions);
+        let (table, ended) = (
+            &mut self.state.sessions.table,
+            &mut self.state.sessions.ended,
+        );
         // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
         let roles = &self.env.roles;
         let is_draining = roles.any(|it| matches!(it, ForwardingState::Draining(_)));
@@ -46,19 +49,22 @@ impl Shard {
                 last_packet_at,
                 log_end,
             );
-        self.state.evict_pending_fast_path_flows(out);
-        for record in &self.state.ended_sessions {
+        self.state.sessions.evict_pending_fast_path_flows(out);
+        for record in &self.state.sessions.ended {
             self.env
                 .count_session_end(record, Ending::of_expired_session(record));
         }
-        self.state.release_nat_of_ended_sessions(&self.env);
-        for (neighbor, held) in self.state.frames_awaiting_neighbor.expire(now) {
+        self.state.sessions.release_nat_of_ended_sessions(&self.env);
+        for (neighbor, held) in self.state.output.frames_awaiting_neighbor.expire(now) {
             self.reroute_or_drop_unresolved_frame(neighbor, held, out);
         }
         self.process_requeued_frames(out);
         self.retry_neighbor_resolution(out);
-        self.state.expire_reporting_flows(&self.env, out);
-        self.expire_fragments();
+        self.state
+            .sessions
+            .offload(&self.env, out)
+            .expire_reporting_flows();
+        self.state.fragments.expire(&self.env);
         self.log_taken_over_flows();
         self.run_svr_timers(out);
         self.update_session_gauges();
@@ -68,39 +74,30 @@ impl Shard {
     fn report_uplink_samples(&mut self) {
         let uplinks = &self.env.routing.next_hops.observed_uplinks;
         self.env
-            .queue_uplink_samples(self.state.table.take_uplink_samples(uplinks));
+            .queue_uplink_samples(self.state.sessions.table.take_uplink_samples(uplinks));
     }
 
     /// Repeats the resolution requests for queued frames, because the neighbour actor's queue may have been full.
     fn retry_neighbor_resolution(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
-        if self.state.frames_awaiting_neighbor.is_empty()
+        if self.state.output.frames_awaiting_neighbor.is_empty()
             || now < self.state.neighbor_request_retry_at
         {
             return;
         }
         self.state.neighbor_request_retry_at = now + NEIGHBOR_REQUEST_RETRY_INTERVAL;
-        for NeighborKey { interface, ip } in self.state.frames_awaiting_neighbor.neighbors() {
+        for NeighborKey { interface, ip } in self.state.output.frames_awaiting_neighbor.neighbors()
+        {
             out.notify_neighbor_actor(neighbor::Event::Needed { interface, ip });
         }
     }
 
-    fn expire_fragments(&mut self) {
-        let (counters, held) = (&self.env.counters, &mut self.state.held_fragments);
-        let fragments = &mut self.state.fragment_tracker;
-        fragments.expire(self.env.now, |datagram: FragmentKey| {
-            for _ in held.take(&datagram) {
-                counters.drops.increment(DropReason::FragmentWithoutFirst);
-            }
-        });
-    }
-
     /// The next time at which [`Shard::expire_sessions_and_frames`] must run, apart from the regular tick.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let pending = self.state.frames_awaiting_neighbor.next_deadline();
-        let fragments = self.state.fragment_tracker.next_deadline();
+        let pending = self.state.output.frames_awaiting_neighbor.next_deadline();
+        let fragments = self.state.fragments.next_deadline();
         let peers = self.next_svr_timer_deadline();
-        let trial = self.state.trial_sessions.front().map(|it| it.1);
+        let trial = self.state.sessions.trials.front().map(|it| it.1);
         [pending, fragments, peers, trial]
             .into_iter()
             .flatten()
@@ -111,8 +108,8 @@ impl Shard {
     pub(crate) fn needs_periodic_wakeup(&self) -> bool {
         let Self { env, state } = self;
         env.now < state.periodic_wakeups_until
-            || !state.frames_awaiting_neighbor.is_empty()
-            || !state.reporting_connections.is_empty()
+            || !state.output.frames_awaiting_neighbor.is_empty()
+            || !state.sessions.reporting.is_empty()
             || state.takeover_flow_log_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()
             || (env.roles.is_any_forwarding() && !env.svr_peers.paths.is_empty())
@@ -120,7 +117,7 @@ impl Shard {
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
     pub(crate) fn sample_session_traffic(&mut self, out: &impl Outbox) -> Instant {
-        let table = &mut self.state.table;
+        let table = &mut self.state.sessions.table;
         let next_at = table.scan_traffic(self.env.now, |session, direction| {
             fast_path_traffic(out, session, direction).volume
         });

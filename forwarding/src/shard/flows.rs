@@ -6,8 +6,7 @@ use types::{GroupId, SessionId};
 
 use super::Shard;
 use crate::model::trace::{Trace, TraceQuery};
-use crate::pipeline::{Pipeline, ShapingClass};
-use crate::state::local::TakeoverFlowLogScan;
+use crate::pipeline::{Pipeline, TakeoverFlowLogScan};
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::sessions::Ending;
@@ -35,13 +34,9 @@ impl Shard {
         if let Some(candidate) = query.uncommitted_config.clone() {
             (env.topology, env.routing) = candidate;
         }
-        Pipeline {
-            env: &env,
-            state: &mut self.state,
-            out,
-            shaping: ShapingClass::default(),
-        }
-        .trace(query, &self.env.topology)
+        Pipeline::new(&env, &mut self.state, out)
+            .tracer()
+            .trace(query, &self.env.topology)
     }
 
     /// Ends each of `sessions` that is in this shard and owned by this node.
@@ -52,7 +47,7 @@ impl Shard {
     ) -> SessionDeletion {
         let mut result = SessionDeletion::default();
         for id in sessions {
-            match self.state.table.find(*id) {
+            match self.state.sessions.table.find(*id) {
                 Some(slot) if self.env.roles[id.group()].is_active() => {
                     self.pipeline(out).end_session(slot, Ending::Deleted);
                     result.deleted_count += 1;
@@ -61,7 +56,7 @@ impl Shard {
                 None => {}
             }
         }
-        self.state.evict_pending_fast_path_flows(out);
+        self.state.sessions.evict_pending_fast_path_flows(out);
         self.update_session_gauges();
         result
     }
@@ -76,7 +71,7 @@ impl Shard {
 
     /// Writes the next batch of flow records for sessions that this node has taken over from its peer.
     pub(super) fn log_taken_over_flows(&mut self) {
-        let (env, table) = (&self.env, &self.state.table);
+        let (env, table) = (&self.env, &self.state.sessions.table);
         for group in GroupId::ALL {
             let pending = &mut self.state.takeover_flow_log_scans[group];
             let is_wanted = env.enabled_flow_records.session_starts && env.roles[group].is_active();

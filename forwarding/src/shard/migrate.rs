@@ -16,8 +16,8 @@ use core::sync::atomic::Ordering;
 use session::table::{MigratingSession, SessionTable};
 use types::{ForwardingState, PerGroup};
 
+use crate::pipeline::per_shard_limit;
 use crate::shard::Shard;
-use crate::state::local::per_shard_limit;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
 
@@ -25,21 +25,28 @@ impl Shard {
     /// If the shard count has changed, starts a new table and marks the old one for migration.
     pub(crate) fn apply_shard_count(&mut self, out: &mut impl Outbox) {
         let shards = self.env.shared.steering.shard_count();
-        if shards == self.state.shard_count {
+        if shards == self.state.sessions.shard_count {
             return;
         }
-        self.state.stop_all_reporting(&self.env, out);
-        self.state.shard_count = shards;
+        self.state
+            .sessions
+            .offload(&self.env, out)
+            .stop_all_reporting();
+        self.state.sessions.shard_count = shards;
         let limit = per_shard_limit(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.roles.0.map(ForwardingState::epoch));
         let now = self.env.now;
-        let table = self.state.table.replace_with_empty(limit, epochs, now);
-        self.state.resharding_migration.start(table);
+        let table = self
+            .state
+            .sessions
+            .table
+            .replace_with_empty(limit, epochs, now);
+        self.state.sessions.resharding_migration.start(table);
         self.apply_table_settings();
         // Incoming sessions may not have been revalidated by their previous shard.
         self.revalidate_all();
         // Queued first packets may now belong to other shards, so they must be steered again.
-        for input in self.state.first_packet_queue.iter_mut() {
+        for input in self.state.sessions.first_packet_queue.iter_mut() {
             if let PipelineStage::AtOwner(key) = input.stage {
                 input.stage = PipelineStage::Flow(key);
             }
@@ -49,42 +56,59 @@ impl Shard {
     /// Sends a batch of sessions from the old table to their new shards. Returns whether there may be more.
     pub fn migrate_next_batch(&mut self, out: &mut impl Outbox) -> bool {
         let Self { env, state } = self;
-        if state.resharding_migration.unmigrated_sessions().is_none() {
+        if state
+            .sessions
+            .resharding_migration
+            .unmigrated_sessions()
+            .is_none()
+        {
             return false;
         }
         // Limits the batches in flight, so that the receiving shards still have time for packets.
-        if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shard_count {
+        if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.sessions.shard_count {
             return true;
         }
         let steering = &env.shared.steering;
         let by_owner = state
+            .sessions
             .resharding_migration
-            .take_batch(steering, state.shard_count);
+            .take_batch(steering, state.sessions.shard_count);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
             if !sessions.is_empty() {
-                state.send_sessions(ShardIndex(owner), sessions, env, out);
+                state
+                    .sessions
+                    .send_sessions(ShardIndex(owner), sessions, env, out);
             }
         }
         self.update_session_gauges();
-        self.state.resharding_migration.has_unscanned_slots()
+        self.state
+            .sessions
+            .resharding_migration
+            .has_unscanned_slots()
     }
 
     /// Takes the session table from before a change of the shard count, once all its sessions have migrated.
     pub fn take_old_table_if_migrated(&mut self) -> Option<SessionTable> {
-        self.state.resharding_migration.finish()
+        self.state.sessions.resharding_migration.finish()
     }
 
     /// Inserts sessions that have migrated from another shard.
     pub fn accept_migrated(&mut self, sessions: Vec<MigratingSession>, out: &mut impl Outbox) {
-        self.state.accept_migrated(sessions, &self.env, out);
+        self.state
+            .sessions
+            .accept_migrated(sessions, &self.env, out);
         self.update_session_gauges();
     }
 
     /// Steers the frames queued for neighbour resolution again, so that they move to their new shards.
     pub fn hand_over_pending_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
-        for held in state.frames_awaiting_neighbor.take_resolved(|_| true) {
-            state.requeue_frame(held, env.now);
+        for held in state
+            .output
+            .frames_awaiting_neighbor
+            .take_resolved(|_| true)
+        {
+            state.output.requeue_frame(held, env.now);
         }
         self.process_requeued_frames(out);
     }
@@ -92,8 +116,8 @@ impl Shard {
     /// Whether the shard has no queued frames or unreplicated changes.
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
-        let waits =
-            !state.frames_awaiting_neighbor.is_empty() || !state.first_packet_queue.is_empty();
+        let waits = !state.output.frames_awaiting_neighbor.is_empty()
+            || !state.sessions.first_packet_queue.is_empty();
         !waits && !self.has_unpublished_changes()
     }
 }

@@ -19,17 +19,15 @@ use std::time::Duration;
 
 use session::table::SessionTable;
 use types::{DropReason, ForwardingState, Giid, GroupId, Instant, PerGroup};
-use wire::icmp::ErrorCause;
 use wire::packet::{Frame, parse};
 
 use crate::io::port::Offload;
 use crate::model::plan::{PortIndex, Topology};
 use crate::neighbors::table::NeighborKey;
-use crate::pipeline::{Outcome, Packet, Pipeline, ShapingClass};
+use crate::pipeline::{Outcome, Pipeline, ShardState, per_shard_limit};
 use crate::shard::table_reader::SessionTableReader;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::QUEUE_TIMEOUT;
-use crate::state::local::{ShardState, per_shard_limit};
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage, QueuedFrame};
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
@@ -80,11 +78,17 @@ impl Shard {
     /// Sets the limits of the session table and of neighbour resolution to this shard's share of the node-wide limits,
     /// and the hosts whose traffic the table counts.
     pub(crate) fn apply_table_settings(&mut self) {
-        let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
-        self.state.frames_awaiting_neighbor.set_shard_count(shards);
+        let (limits, shards) = (
+            self.env.topology.plan.limits,
+            self.state.sessions.shard_count,
+        );
+        self.state
+            .output
+            .frames_awaiting_neighbor
+            .set_shard_count(shards);
         let clients = Arc::clone(&self.env.topology.plan.client_scope);
-        self.state.table.set_client_scope(clients);
-        self.state.table.set_limits(types::SessionLimits {
+        self.state.sessions.table.set_client_scope(clients);
+        self.state.sessions.table.set_limits(types::SessionLimits {
             max_sessions: per_shard_limit(limits.max_sessions, shards),
             max_sessions_per_host: limits
                 .max_sessions_per_host
@@ -104,7 +108,10 @@ impl Shard {
             self.state.offload_counters_reset_at = context.now;
         }
         // The reported segments were forwarded in the previous roles.
-        self.state.apply_segment_reports(&self.env, out);
+        self.state
+            .sessions
+            .offload(&self.env, out)
+            .apply_segment_reports();
         if context.roles != self.env.roles {
             self.change_roles(context.roles);
         }
@@ -143,7 +150,7 @@ impl Shard {
             Frame::Ip(ip) => ip.flow_key(),
             Frame::Arp(_) => None,
         });
-        self.state.table.prefetch_keys(keys);
+        self.state.sessions.table.prefetch_keys(keys);
     }
 
     /// Processes a frame that another shard has handed over. `backlog` is the number of frames still in the hand-over
@@ -181,7 +188,12 @@ impl Shard {
 
     /// Handles a failed neighbour resolution: queued frames are rerouted, or dropped with an ICMP error.
     pub fn on_neighbor_resolution_failed(&mut self, neighbor: NeighborKey, out: &mut impl Outbox) {
-        for held in self.state.frames_awaiting_neighbor.take_failed(neighbor) {
+        for held in self
+            .state
+            .output
+            .frames_awaiting_neighbor
+            .take_failed(neighbor)
+        {
             self.reroute_or_drop_unresolved_frame(neighbor, held, out);
         }
         self.process_requeued_frames(out);
@@ -193,10 +205,10 @@ impl Shard {
         let old = std::mem::replace(&mut self.env.topology, topology);
         let now = &self.env.topology;
         if old.interfaces != now.interfaces {
-            let first = self.state.first_packet_queue.iter_mut();
+            let first = self.state.sessions.first_packet_queue.iter_mut();
             let first = first.chain(self.state.svr.reorder_queue.iter_mut());
-            let pending = self.state.frames_awaiting_neighbor.iter_mut();
-            let fragments = self.state.held_fragments.iter_mut();
+            let pending = self.state.output.frames_awaiting_neighbor.iter_mut();
+            let fragments = self.state.fragments.held_frames_mut();
             let ports = first.map(|it| &mut it.ingress);
             let ports = ports.chain(pending.map(|it| &mut it.ingress));
             for port in ports.chain(fragments.map(|it| &mut it.ingress)) {
@@ -205,14 +217,14 @@ impl Shard {
         }
         self.apply_table_settings();
         self.state.periodic_wakeups_until = self.env.now + expiry::POLL_AFTER_ROLE_OR_CONFIG_CHANGE;
-        self.state.names.clear();
-        self.state.revalidation.mark_config_changed();
+        self.state.sessions.names.clear();
+        self.state.sessions.revalidation.mark_config_changed();
         self.revalidate_all();
     }
 
     /// The session table, for queries.
     pub const fn table(&self) -> &SessionTable {
-        &self.state.table
+        &self.state.sessions.table
     }
 
     fn count_and_process_frame(
@@ -233,7 +245,7 @@ impl Shard {
     ) -> Result<Outcome, DropReason> {
         let (ingress, frame) = (input.ingress, input.frame);
         let result = self.pipeline(out).run(InputFrame { frame, ..input });
-        self.state.evict_pending_fast_path_flows(out);
+        self.state.sessions.evict_pending_fast_path_flows(out);
         if let Err(reason) = result {
             let packets = input.offload.wire_counts(frame).packets;
             self.env.counters.drops.add(reason, packets);
@@ -245,7 +257,7 @@ impl Shard {
     /// Processes the frames that earlier frames have hairpinned or released. The loop ends because each hairpin
     /// decrements the TTL and a held frame is released only once.
     pub(crate) fn process_requeued_frames(&mut self, out: &mut impl Outbox) {
-        while let Some(mut input) = self.state.requeued_frames.pop_front() {
+        while let Some(mut input) = self.state.output.requeued_frames.pop_front() {
             // Drops are counted in `run_pipeline`.
             let _counted = self.count_and_process_frame(input.as_input(), out);
             self.env.shared.buffer_pool.recycle(input.frame);
@@ -255,9 +267,13 @@ impl Shard {
     fn resume_resolved_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
         let is_known = |neighbor: &NeighborKey| env.neighbors.get(neighbor).is_some();
-        for held in state.frames_awaiting_neighbor.take_resolved(is_known) {
+        for held in state
+            .output
+            .frames_awaiting_neighbor
+            .take_resolved(is_known)
+        {
             env.counters.frames_resumed_after_resolution.add(1);
-            state.requeue_frame(held, env.now);
+            state.output.requeue_frame(held, env.now);
         }
         self.process_requeued_frames(out);
     }
@@ -270,23 +286,10 @@ impl Shard {
         mut held: DeferredFrame,
         out: &mut impl Outbox,
     ) {
-        if let Ok(Frame::Ip(ip)) = parse(&held.frame) {
-            let packet = Packet {
-                frame: &mut held.frame,
-                ip,
-                ingress: held.ingress,
-                offload: held.offload,
-                stage: held.stage,
-            };
-            let mut pipeline = self.pipeline(out);
-            if pipeline.has_other_next_hop(&packet, neighbor) {
-                self.env.counters.frames_resumed_after_resolution.add(1);
-                self.state.requeue_frame(held, self.env.now);
-                return;
-            }
-            if !pipeline.is_between_peers(&packet) {
-                pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
-            }
+        if self.pipeline(out).reroute_or_report(&mut held, neighbor) {
+            self.env.counters.frames_resumed_after_resolution.add(1);
+            self.state.output.requeue_frame(held, self.env.now);
+            return;
         }
         let (env, reason) = (&self.env, DropReason::NeighborUnreachable);
         env.counters.drops.increment(reason);
@@ -307,38 +310,46 @@ impl Shard {
                         self.schedule_taken_over_flow_log(group);
                     }
                     self.state.replication.set_active_epoch(group, epoch);
-                    self.state.table.take_group_ownership(group, self.env.now);
+                    self.state
+                        .sessions
+                        .table
+                        .take_group_ownership(group, self.env.now);
                 }
-                (_, None) => self.state.table.give_up_group_ownership(group),
+                (_, None) => self.state.sessions.table.give_up_group_ownership(group),
             }
         }
         if has_gained && before.is_any_forwarding() {
-            self.state.revalidation.repeat_last_pass(self.env.now);
+            self.state
+                .sessions
+                .revalidation
+                .repeat_last_pass(self.env.now);
         }
         if has_gained || !roles.is_any_forwarding() {
-            self.state.revalidation.discard_pass_if_old(self.env.now);
+            self.state
+                .sessions
+                .revalidation
+                .discard_pass_if_old(self.env.now);
             self.update_revalidation_gauge();
         }
     }
 
-    fn pipeline<'a, O>(&'a mut self, out: &'a mut O) -> Pipeline<'a, O> {
-        Pipeline {
-            env: &self.env,
-            state: &mut self.state,
-            out,
-            shaping: ShapingClass::default(),
-        }
+    fn pipeline<'a, O: Outbox>(&'a mut self, out: &'a mut O) -> Pipeline<'a, O> {
+        Pipeline::new(&self.env, &mut self.state, out)
     }
 
     pub(crate) fn update_session_gauges(&self) {
         let counters = &self.env.counters;
-        let unmoved = self.state.resharding_migration.unmigrated_sessions();
-        let sessions = self.state.table.len() + unmoved.map_or(0, SessionTable::len);
+        let unmoved = self
+            .state
+            .sessions
+            .resharding_migration
+            .unmigrated_sessions();
+        let sessions = self.state.sessions.table.len() + unmoved.map_or(0, SessionTable::len);
         counters.sessions.set(sessions as u64);
-        let waiting = self.state.frames_awaiting_neighbor.len();
+        let waiting = self.state.output.frames_awaiting_neighbor.len();
         counters.frames_awaiting_neighbor.set(waiting as u64);
         let digest = |table: &SessionTable| table.digest().total().sum;
-        let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
+        let sum = digest(&self.state.sessions.table).wrapping_add(unmoved.map_or(0, digest));
         counters.session_digest.set(sum);
     }
 

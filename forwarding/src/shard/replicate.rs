@@ -78,13 +78,13 @@ impl Shard {
         let now = self.env.now;
         let mut counts = RepairCounts::default();
         for repair in repairs {
-            let ended = &mut self.state.ended_sessions;
-            let repaired = self.state.table.repair(repair, now, ended);
+            let ended = &mut self.state.sessions.ended;
+            let repaired = self.state.sessions.table.repair(repair, now, ended);
             counts.count(repaired);
-            self.state.evict_pending_fast_path_flows(out);
-            self.state.release_nat_of_ended_sessions(&self.env);
+            self.state.sessions.evict_pending_fast_path_flows(out);
+            self.state.sessions.release_nat_of_ended_sessions(&self.env);
             if let RepairOutcome::Added(slot) = repaired
-                && let Some(session) = self.state.table.get(slot)
+                && let Some(session) = self.state.sessions.table.get(slot)
             {
                 NatUpdateBatch::new(&self.env.shared, now).reserve(&session.translation());
             }
@@ -104,30 +104,33 @@ impl Shard {
             peers.add_peers_from_session_changes(changes);
         }
         let now = self.env.now;
-        let collisions = self.state.table.nat_port_collision_count();
-        let moves_in = self.state.table.sessions_transferred_from_peer();
+        let collisions = self.state.sessions.table.nat_port_collision_count();
+        let moves_in = self.state.sessions.table.sessions_transferred_from_peer();
         // The NAT lock is taken afterwards, so that shards update their tables and the BPF maps in parallel.
         let mut nat_updates = Vec::new();
         let (forwards, mut unchecked) = (self.env.roles.is_any_forwarding(), Vec::new());
         let mut ahead = changes.chunks(SESSION_PREFETCH_BATCH_SIZE);
         for (number, change) in changes.iter().enumerate() {
-            let table = &mut self.state.table;
+            let table = &mut self.state.sessions.table;
             if number % SESSION_PREFETCH_BATCH_SIZE == 0 {
                 table.prefetch_changes(ahead.next().unwrap_or_default());
             }
             let installed =
-                table.apply_replicated_change(change, now, &mut self.state.ended_sessions);
+                table.apply_replicated_change(change, now, &mut self.state.sessions.ended);
             // Evict before offloading, because a new session may have the keys of one that has ended.
-            self.state.evict_pending_fast_path_flows(out);
+            self.state.sessions.evict_pending_fast_path_flows(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
                 if forwards {
                     unchecked.push(slot);
                 } else {
-                    self.state.offload_replicated(&self.env, slot, out);
+                    self.state
+                        .sessions
+                        .offload(&self.env, out)
+                        .offload_replicated(slot);
                 }
             }
             let added = match installed {
-                InstallOutcome::Added(slot) => self.state.table.get(slot),
+                InstallOutcome::Added(slot) => self.state.sessions.table.get(slot),
                 InstallOutcome::Updated(_) | InstallOutcome::Removed | InstallOutcome::Stale => {
                     None
                 }
@@ -138,7 +141,7 @@ impl Shard {
                     None
                 }
             };
-            let ended = self.state.ended_sessions.drain(..);
+            let ended = self.state.sessions.ended.drain(..);
             nat_updates.extend(ended.map(|it| NatUpdate::Release(Translation::of(&it))));
             nat_updates.extend(added.map(|it| NatUpdate::Reserve(it.translation())));
         }
@@ -146,8 +149,8 @@ impl Shard {
         for slot in unchecked {
             self.revalidate_and_offload(slot, out);
         }
-        let collisions = self.state.table.nat_port_collision_count() - collisions;
-        let moves_in = self.state.table.sessions_transferred_from_peer() - moves_in;
+        let collisions = self.state.sessions.table.nat_port_collision_count() - collisions;
+        let moves_in = self.state.sessions.table.sessions_transferred_from_peer() - moves_in;
         let (counters, session_stats) = (&self.env.counters, &self.env.counters.session_stats);
         counters.nat_collisions.add(collisions);
         session_stats.add_ended_sessions(Ending::Failover, collisions);
@@ -162,8 +165,11 @@ impl Shard {
     /// may predate that policy, and no scan would check it.
     fn revalidate_and_offload(&mut self, slot: Slot, out: &mut impl Outbox) {
         self.pipeline(out).revalidate_session(slot);
-        self.state.evict_pending_fast_path_flows(out);
-        self.state.offload_replicated(&self.env, slot, out);
+        self.state.sessions.evict_pending_fast_path_flows(out);
+        self.state
+            .sessions
+            .offload(&self.env, out)
+            .offload_replicated(slot);
     }
 
     /// Passes up to 1024 local session changes to `offer` for replication. A batch that `offer` refuses is passed again
@@ -172,7 +178,7 @@ impl Shard {
         &mut self,
         offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) {
-        let (replication, table) = (&mut self.state.replication, &mut self.state.table);
+        let (replication, table) = (&mut self.state.replication, &mut self.state.sessions.table);
         if !replication.publish(table, self.env.topology.plan.node, offer) {
             self.env.counters.replication_retries.add(1);
         }
@@ -182,6 +188,6 @@ impl Shard {
     pub fn has_unpublished_changes(&self) -> bool {
         self.state
             .replication
-            .has_unpublished_changes(&self.state.table)
+            .has_unpublished_changes(&self.state.sessions.table)
     }
 }

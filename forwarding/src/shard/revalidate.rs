@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use types::Instant;
 
-use crate::pipeline::RevalidationResult;
+use crate::decision::RevalidationResult;
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 
@@ -25,7 +25,7 @@ const PACING_DELAY_PER_SVR_PATH_MOVE: Duration = Duration::from_micros(8);
 
 impl Shard {
     pub(crate) fn revalidate_all(&mut self) {
-        self.state.revalidation.start(self.env.now);
+        self.state.sessions.revalidation.start(self.env.now);
         self.update_revalidation_gauge();
     }
 
@@ -44,16 +44,19 @@ impl Shard {
     }
 
     fn revalidate_after_running_pass(&mut self) {
-        let revalidation = &mut self.state.revalidation;
+        let revalidation = &mut self.state.sessions.revalidation;
         if !revalidation.record_route_change_in_pass(self.env.now) {
             self.revalidate_all();
         }
     }
 
     pub(super) fn update_revalidation_gauge(&self) {
-        let table = &self.state.table;
+        let table = &self.state.sessions.table;
         let left = if self.env.roles.is_any_forwarding() {
-            self.state.revalidation.unchecked_slots(table.slot_count())
+            self.state
+                .sessions
+                .revalidation
+                .unchecked_slots(table.slot_count())
         } else {
             0
         };
@@ -68,9 +71,14 @@ impl Shard {
     pub fn next_revalidation_at(&self) -> Option<Instant> {
         // Migrating sessions are revalidated by their new shard.
         let waits = !self.env.roles.is_any_forwarding() || self.env.shared.steering.is_migrating();
-        let due = self.state.revalidation.resume_at().filter(|_| !waits)?;
+        let due = self
+            .state
+            .sessions
+            .revalidation
+            .resume_at()
+            .filter(|_| !waits)?;
         let window = &self.state.svr.move_window;
-        let closed = window.moves_paused_until(self.state.shard_count);
+        let closed = window.moves_paused_until(self.state.sessions.shard_count);
         closed.max(Some(due))
     }
 
@@ -80,14 +88,11 @@ impl Shard {
         if self.next_revalidation_at().is_none_or(|due| due > now) {
             return false;
         }
-        let slot_count = self.state.table.slot_count();
-        let slots = self.state.revalidation.next_slots(slot_count);
+        let slot_count = self.state.sessions.table.slot_count();
+        let slots = self.state.sessions.revalidation.next_slots(slot_count);
         let until = slots.end;
         let mut pipeline = self.pipeline(out);
-        let results = slots.filter_map(|index| {
-            let slot = pipeline.state.table.occupied_slot_at(index)?;
-            Some(pipeline.revalidate_session(slot))
-        });
+        let results = slots.filter_map(|index| pipeline.revalidate_session_at(index));
         let pause = |result| match result {
             RevalidationResult::Unchanged => Duration::ZERO,
             RevalidationResult::Rerouted(_)
@@ -96,8 +101,8 @@ impl Shard {
             RevalidationResult::WaypointsChanged => PACING_DELAY_PER_SVR_PATH_MOVE,
         };
         let pause: Duration = results.map(pause).sum();
-        self.state.evict_pending_fast_path_flows(out);
-        let revalidation = &mut self.state.revalidation;
+        self.state.sessions.evict_pending_fast_path_flows(out);
+        let revalidation = &mut self.state.sessions.revalidation;
         revalidation.advance(until, slot_count, now, pause);
         self.update_revalidation_gauge();
         self.update_session_gauges();

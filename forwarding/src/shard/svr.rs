@@ -25,10 +25,11 @@ impl Shard {
     pub(crate) fn load_peer_paths(&mut self, out: &mut impl Outbox) {
         if self.env.shard_index.0 == 0 {
             let mut pipeline = self.pipeline(out);
+            let mut peering = pipeline.peering();
             // Revalidation waits for the new paths, and must find the keys of the new plan.
-            pipeline.update_key_exchanges();
-            pipeline.update_path_state_machines();
-            pipeline.track_reachable_peers();
+            peering.update_key_exchanges();
+            peering.update_path_state_machines();
+            peering.track_reachable_peers();
         }
         let (peers, plan) = (
             self.env.shared.svr_peers.load(),
@@ -100,8 +101,8 @@ impl Shard {
     /// keepalive.
     pub(crate) fn run_svr_timers(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
-        self.pipeline(out).run_path_timers();
-        self.pipeline(out).run_key_exchange_timers();
+        self.pipeline(out).peering().run_path_timers();
+        self.pipeline(out).peering().run_key_exchange_timers();
         // The worker may sleep next, and its sessions must first follow a path that has just failed.
         self.load_peer_paths(out);
         while let Some(input) = self.state.svr.reorder_queue.pop_expired(now) {
@@ -112,15 +113,16 @@ impl Shard {
         let Some((next, _)) = self.state.svr.monitor_cursor.filter(|(_, due)| *due <= now) else {
             return;
         };
-        let slot_count = self.state.table.slot_count();
+        let slot_count = self.state.sessions.table.slot_count();
         let until = slot_count.min(next + SESSION_SCAN_SLOTS_PER_STEP);
         let mut pipeline = self.pipeline(out);
-        let sent = (next..until).filter(|index| pipeline.run_session_timers(*index));
+        let mut peering = pipeline.peering();
+        let sent = (next..until).filter(|index| peering.run_session_timers(*index));
         let sent = u32::try_from(sent.count()).unwrap_or(u32::MAX);
         if until == slot_count {
-            pipeline.flush_session_lists();
+            peering.flush_session_lists();
         }
-        self.state.evict_pending_fast_path_flows(out);
+        self.state.sessions.evict_pending_fast_path_flows(out);
         let svr = &mut self.state.svr;
         svr.monitor_cursor = if until < slot_count {
             Some((until, now + PACING_DELAY_PER_METADATA_PACKET * sent))

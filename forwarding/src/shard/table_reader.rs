@@ -4,9 +4,8 @@
 use session::table::AuditEntry;
 use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, TrafficCounts};
 
+use crate::pipeline::{ShardState, fast_path_traffic};
 use crate::shard::replicate::SessionTableReport;
-use crate::state::local::ShardState;
-use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 
 /// The number of table slots scanned per chunk of a session list. One chunk takes a worker a few hundred microseconds.
@@ -43,7 +42,7 @@ pub struct SessionTableReader<'a>(pub(super) &'a ShardState);
 impl SessionTableReader<'_> {
     /// Returns one chunk of the session list, starting at slot `from`, and the start of the next chunk.
     pub fn list_chunk(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
-        let table = &self.0.table;
+        let table = &self.0.sessions.table;
         let slot_count = table.slot_count();
         let until = from
             .saturating_add(TABLE_SLOTS_PER_LIST_CHUNK)
@@ -72,7 +71,7 @@ impl SessionTableReader<'_> {
         sessions: &[SessionId],
         out: &impl Outbox,
     ) -> Vec<(SessionId, SessionTraffic)> {
-        let table = &self.0.table;
+        let table = &self.0.sessions.table;
         let volumes = |id: &SessionId| {
             let session = table.get(table.find(*id)?)?;
             let mut last = None;
@@ -98,7 +97,7 @@ impl SessionTableReader<'_> {
 
     /// The digest and replication counters of this shard's table.
     pub fn report(&self) -> SessionTableReport {
-        let table = &self.0.table;
+        let table = &self.0.sessions.table;
         SessionTableReport {
             digest: table.digest().clone(),
             unpublished_changes: (table.unpublished_change_count()
@@ -113,7 +112,7 @@ impl SessionTableReader<'_> {
     /// Lists the sessions of `shards` for a consistency audit, in one chunk starting at slot `from`. Also returns the
     /// start of the next chunk.
     pub fn audit_chunk(&self, shards: &ShardSet, from: u32) -> (Vec<AuditEntry>, Option<u32>) {
-        let (table, mut held) = (&self.0.table, Vec::new());
+        let (table, mut held) = (&self.0.sessions.table, Vec::new());
         let next = table.list_for_audit(shards, from, TABLE_SLOTS_PER_AUDIT_CHUNK, &mut held);
         (held, next)
     }

@@ -205,7 +205,7 @@ impl Worker {
                 );
             }
             Command::SessionBreakdown(reply) => {
-                let table = &mut self.shard.state.table;
+                let table = &mut self.shard.state.sessions.table;
                 let clients = table.take_client_sample();
                 let _unwanted = reply.send((table.take_per_service_stats(), clients));
             }

@@ -11,17 +11,17 @@ use types::{
     Direction, DropReason, Endpoint, FlowKey, Hop, Name, Protocol, SvrRole, SvrSessionInfo,
 };
 
-use super::GLOBAL_TENANT;
 use super::message::VerifiedMetadata;
 use super::send::tcp_numbers;
+use super::{GLOBAL_TENANT, Peering};
+use crate::decision::ServiceAndEgress;
+use crate::decision::peer_choice::SessionPeers;
+use crate::model::flow::reply_key;
+use crate::model::martian::check_addresses;
 use crate::model::plan::Interface;
 use crate::peers::PathCounter;
-use crate::pipeline::classify::{SessionSetup, reply_key};
-use crate::pipeline::decision::ServiceAndEgress;
-use crate::pipeline::ingress::check_addresses;
-use crate::pipeline::peer_choice::SessionPeers;
-use crate::pipeline::session_lookup::classify_tcp_segment;
-use crate::pipeline::{Packet, Pipeline};
+use crate::pipeline::packet::{Packet, classify_tcp_segment};
+use crate::pipeline::sessions::open::SessionSetup;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
@@ -34,7 +34,23 @@ struct SessionDescribedByPeer {
     hop: Hop,
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl SessionDescribedByPeer {
+    /// The responder's session, whose packets leave by `forward` and whose replies have the key `reverse`.
+    fn into_responder_setup(self, reverse: FlowKey, forward: Hop) -> SessionSetup {
+        SessionSetup {
+            ingress: self.hop.interface,
+            forward: self.inbound_key,
+            reverse,
+            hops: Hops {
+                forward,
+                reverse: self.hop,
+            },
+            svr_info: Some(Box::new(self.peering)),
+        }
+    }
+}
+
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Finds, moves or opens the session that the context in a peer's `metadata` describes. Returns `None` if the
     /// packet was queued under overload.
     pub(super) fn accept_session_context(
@@ -73,17 +89,20 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .rebuild_initiator_session(metadata, described)
                 .map(Some),
         };
-        let slot = opened.inspect_err(|_| self.record_session_setup_outcome(protocol, false))?;
+        let slot = opened.inspect_err(|_| {
+            self.sessions
+                .record_session_setup_outcome(self.env, protocol, false);
+        })?;
         // An earlier instance of the session may already have delivered packets that were sent before this context.
-        if let Some(cipher) = slot.and_then(|it| self.state.table.svr_cipher(it)) {
+        if let Some(cipher) = slot.and_then(|it| self.sessions.table.svr_cipher(it)) {
             cipher.set_replay_cutoff(metadata.message_timestamp());
         }
         if let Some(slot) = slot.filter(|_| metadata.claims_session_established()) {
             metadata.path.increment_counter(PathCounter::SessionRebuilt);
-            let session = self.state.table.get(slot);
+            let session = self.sessions.table.get(slot);
             let idle = session.map(|it| it.idle_timeout().as_secs());
             if metadata.attributes.session_idle_time_left_s.map(u64::from) > idle {
-                self.state
+                self.sessions
                     .table
                     .mark_established_by_svr_peer(slot, self.env.now);
             }
@@ -97,7 +116,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
     ) -> Option<Slot> {
         let (end, context) = metadata.local_role_and_original_flow()?;
-        let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
+        let find = |key: FlowKey| self.sessions.table.lookup(&key).map(|hit| hit.slot);
         match end {
             SvrRole::Initiator => find(context),
             SvrRole::Responder => {
@@ -174,9 +193,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         described: &SessionDescribedByPeer,
     ) {
-        let is_behind = self.peer_session(slot).is_some_and(|(session, it)| {
-            it.end == SvrRole::Initiator && session.svr_waypoints(it.end) != described.waypoints
-        });
+        let is_behind = self
+            .sessions
+            .peer_session(slot)
+            .is_some_and(|(session, it)| {
+                it.end == SvrRole::Initiator && session.svr_waypoints(it.end) != described.waypoints
+            });
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
             && self.may_request_metadata(&described.peering.peer, &described.peering.context)
@@ -195,7 +217,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         described: &SessionDescribedByPeer,
     ) -> Result<Slot, DropReason> {
-        let (session, peering) = self.peer_session(slot).ok_or(DropReason::UnknownWaypoint)?;
+        let (session, peering) = self
+            .sessions
+            .peer_session(slot)
+            .ok_or(DropReason::UnknownWaypoint)?;
         if described.peering.moves < peering.moves || peering.peer != described.peering.peer {
             return Err(DropReason::MetadataStale);
         }
@@ -212,7 +237,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MetadataStale);
         }
         self.end_session_using_same_waypoints(described, metadata, Some(slot))?;
-        let table = &mut self.state.table;
+        let table = &mut self.sessions.table;
         if !table.set_svr_waypoints(slot, described.waypoints, hops, self.env.now) {
             return Err(DropReason::WaypointConflict);
         }
@@ -245,19 +270,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
         }
-        if !metadata.is_out_of_band()
-            && self.await_destination_host((packet, &from, &context), &delivery)?
-        {
-            return Ok(None);
-        }
-        if self.state.is_overloaded && !metadata.is_out_of_band() {
-            self.queue_first_packet_under_overload(packet, &metadata.key, verdict.tenant)?;
-            return Ok(None);
+        if !metadata.is_out_of_band() {
+            let mut neighbors = self.output.neighbors();
+            if neighbors.await_destination_host(packet, &from, &context, &delivery)? {
+                return Ok(None);
+            }
+            if self.sessions.is_overloaded {
+                let (key, tenant) = (&metadata.key, verdict.tenant);
+                let queued = self
+                    .sessions
+                    .queue_first_packet_under_overload(env, packet, key, tenant);
+                return queued.map(|()| None);
+            }
         }
         if !metadata.claims_session_established() {
             env.check_rate_limit(from.interface, &context, &verdict)?;
         }
-        self.check_session_limits(&context)?;
+        self.sessions.check_session_limits(self.output, &context)?;
         let source = self.choose_source_toward_server(metadata, &context, external)?;
         let reverse = reply_key(&context, source);
         let first = initial_tcp_segment(metadata, packet, &context)?;
@@ -272,27 +301,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Err(reason) = permitted
             .and_then(|()| self.replace_conflicting_sessions(&reverse, metadata, &described))
         {
-            self.release_nat_port(&context, source);
+            env.release_nat_port(&context, source);
             return Err(reason);
         }
-        let setup = SessionSetup {
-            ingress: described.hop.interface,
-            forward: described.inbound_key,
-            reverse,
-            hops: Hops {
-                forward,
-                reverse: described.hop,
-            },
-            svr_info: Some(Box::new(described.peering)),
-        };
-        self.insert_session(setup, &verdict, first).map(Some)
+        let setup = described.into_responder_setup(reverse, forward);
+        self.sessions
+            .insert_session(env, setup, &verdict, first)
+            .map(Some)
     }
 
     /// Whether a peer session already carries the connection `context`, whose replies have the key `reverse` here. A
     /// peer that has lost the session opens a new one in the direction of its host's next packet, which may be either.
     fn has_peer_session_for(&self, context: &FlowKey, reverse: &FlowKey) -> bool {
         [*reverse, context.reversed()].iter().any(|key| {
-            let holder = self.state.table.lookup(key);
+            let holder = self.sessions.table.lookup(key);
             let holder = holder.and_then(|hit| self.svr_session_info(hit.slot));
             holder.is_some_and(|it| it.context == *context || it.context == context.reversed())
         })
@@ -307,7 +329,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         (verdict, forward): (&AllowVerdict<'_>, Hop),
     ) -> Result<(), DropReason> {
         let group = Some(self.env.decider().group_of(forward));
-        let checked = self.check_tcp_without_session(
+        let checked = self.sessions.check_tcp_without_session(
+            self.output,
             interface,
             (packet, &metadata.key),
             first,
@@ -349,7 +372,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             svr_info: Some(Box::new(described.peering)),
         };
         let is_tcp = context.protocol == Protocol::TCP;
-        self.insert_session(setup, &verdict, is_tcp.then_some(session::SegmentKind::Ack))
+        self.sessions.insert_session(
+            self.env,
+            setup,
+            &verdict,
+            is_tcp.then_some(session::SegmentKind::Ack),
+        )
     }
 
     fn authorize_peer_session<'v>(
@@ -427,7 +455,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             return Ok(former);
         }
-        self.allocate_nat_port(context, external)
+        self.sessions
+            .allocate_nat_port(self.output, context, external)
     }
 
     /// Ends the local sessions that conflict with the peer's session `described`, because they use its flow `key`
@@ -438,7 +467,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         described: &SessionDescribedByPeer,
     ) -> Result<(), DropReason> {
-        if let Some(hit) = self.state.table.lookup(key) {
+        if let Some(hit) = self.sessions.table.lookup(key) {
             if !self.is_superseded_by(hit.slot, metadata, described) {
                 // The peer has opened the same flow from its end, or does not have this router's session.
                 if let Some(path) = self.path_of_session(hit.slot)
@@ -450,7 +479,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
                 return Err(DropReason::WaypointConflict);
             }
-            self.end_session(hit.slot, Ending::Replaced);
+            self.sessions
+                .end_session(self.output, hit.slot, Ending::Replaced);
         }
         self.end_session_using_same_waypoints(described, metadata, None)
     }
@@ -461,7 +491,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         described: &SessionDescribedByPeer,
     ) -> bool {
-        let Some(holder) = self.state.table.get(slot) else {
+        let Some(holder) = self.sessions.table.get(slot) else {
             return true;
         };
         let Some(peered) = holder.svr_state() else {
@@ -494,11 +524,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         except: Option<Slot>,
     ) -> Result<(), DropReason> {
-        let holder = self.state.table.lookup(&described.inbound_key);
+        let holder = self.sessions.table.lookup(&described.inbound_key);
         let Some(hit) = holder.filter(|hit| Some(hit.slot) != except) else {
             return Ok(());
         };
-        let peered = self.state.table.get(hit.slot).and_then(Session::svr_state);
+        let peered = self
+            .sessions
+            .table
+            .get(hit.slot)
+            .and_then(Session::svr_state);
 
         let is_older = peered.is_some_and(|it| {
             it.peering.peer == described.peering.peer
@@ -507,7 +541,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);
         }
-        self.end_session(hit.slot, Ending::Replaced);
+        self.sessions
+            .end_session(self.output, hit.slot, Ending::Replaced);
         Ok(())
     }
 }

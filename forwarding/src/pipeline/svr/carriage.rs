@@ -5,8 +5,8 @@ use svr::waypoint::is_virtual;
 use types::{FlowKey, Name};
 use wire::svr::Capabilities;
 
+use super::Peering;
 use crate::peers::PathSnapshot;
-use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 
 /// The form in which a session's packets travel between two routers.
@@ -32,7 +32,7 @@ pub(super) enum EncryptionReason {
     KeyPair,
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// The form in which `path` carries a session whose hosts have the flow key `context`; `None` if it cannot.
     pub(super) fn carriage_on_path(
         &self,
@@ -51,7 +51,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && context.protocol == types::Protocol::UDP
             && self.env.decider().is_from_encrypted_server(context);
         let needs_multiplexing = encryption == Some(EncryptionReason::Tunnel)
-            || may_be_secret && self.may_peers_resend_sessions()
+            || may_be_secret && self.env.may_peers_resend_sessions()
             || may_be_secret && path.state.capabilities == Capabilities::default()
             || path.plan.local_ip.is_ipv4() != context.dst.ip.is_ipv4();
         // A NAT in front of the initiator passes translated sessions, which can use the fast path.

@@ -4,12 +4,12 @@ use session::table::{SessionMatch, Slot};
 use types::{Direction, DropReason, Name, SvrRole, SvrSessionInfo, TcpState};
 use wire::Payload;
 
-use super::GLOBAL_TENANT;
 use super::message::VerifiedMetadata;
-use crate::pipeline::{Packet, Pipeline};
+use super::{GLOBAL_TENANT, Peering};
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Checks the session that a peer's `metadata` describes, before it may create, rebuild, move or replace one.
     pub(super) fn check_peer_claims(
         &self,
@@ -41,7 +41,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_refused = hit.direction == Direction::Reverse
             && matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack())
             && self
-                .state
+                .sessions
                 .table
                 .get(hit.slot)
                 .and_then(session::Session::tcp_state)
@@ -54,7 +54,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether the peer may keep the session in `slot` after a commit. An initiator's choice of the peer by its prefixes
     /// is part of path selection.
     pub(super) fn may_peer_keep_session(&self, slot: Slot) -> bool {
-        let Some((session, peering)) = self.peer_session(slot) else {
+        let Some((session, peering)) = self.sessions.peer_session(slot) else {
             return true;
         };
         let (trust, peer) = (&self.env.topology.plan.svr_peers.trust, &peering.peer);

@@ -14,14 +14,17 @@ use wire::packet::parse;
 use wire::svr::{PORT, has_cookie};
 use wire::{Frame, Payload, build, ethernet, rewrite};
 
+use super::Peering;
 use super::encrypt::clamp_mss;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::{EgressAction, MtuCheckResult, check_mtu, snat_ip_id_offset};
+use crate::pipeline::Outcome;
+use crate::pipeline::forward::snat_ip_id_offset;
+use crate::pipeline::mss::enforce_mss;
+use crate::pipeline::output::egress::{EgressAction, MtuCheckResult, check_mtu};
+use crate::pipeline::packet::{Packet, classify_tcp_segment};
 use crate::pipeline::ping::is_ping_reply;
-use crate::pipeline::session_lookup::classify_tcp_segment;
-use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
 /// The session of an encrypted packet, and its next hop.
@@ -35,7 +38,7 @@ struct DecryptedPacketRoute<'p> {
     is_for_router: bool,
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Delivers the encrypted packet in the range `data` of the UDP payload.
     pub(super) fn receive_encrypted(
         &mut self,
@@ -43,7 +46,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         let hop = session.hop(hit.direction);
         let egress_key = session.translated_key(hit.direction);
         let path = self.path_of_session(hit.slot).ok_or(DropReason::PeerDown)?;
@@ -58,7 +61,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && self.env.topology.is_router_address(egress_key.dst.ip);
         let needs_neighbor = !is_relayed && !is_for_router && !is_ping_reply(&egress_key);
         if needs_neighbor && self.env.neighbors.get(&neighbor).is_none() {
-            return self.queue_for_neighbor(neighbor, packet);
+            return self.output.neighbors().queue_for_neighbor(neighbor, packet);
         }
         let target = DecryptedPacketRoute {
             hit,
@@ -73,9 +76,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if payload.is_empty() {
             return Err(DropReason::PayloadForged);
         }
-        let mut buffer = std::mem::take(&mut self.state.svr.unencrypted_frame_buffer);
+        let mut buffer = std::mem::take(&mut self.svr.unencrypted_frame_buffer);
         let result = self.decrypt(packet, &target, payload, &mut buffer);
-        self.state.svr.unencrypted_frame_buffer = buffer;
+        self.svr.unencrypted_frame_buffer = buffer;
         result
     }
 
@@ -96,7 +99,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         frame.clear();
         inner_ethernet_header(outer, &to.egress_key).write(frame);
         let cipher = self
-            .state
+            .sessions
             .table
             .svr_cipher(slot)
             .ok_or(DropReason::NoRoute)?;
@@ -154,7 +157,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.consume_ping_response(packet, &to.egress_key, 0) {
             return Ok(Outcome::Consumed);
         }
-        self.apply_session_marking(packet, to.hit)?;
+        self.output
+            .apply_session_marking(&mut self.sessions.table, packet, to.hit)?;
         let route = self.resolve_route(to.hop, to.egress_key);
         let route = route.ok_or(DropReason::NeighborPending)?;
         let egress = env.topology.interface(route.egress);
@@ -169,21 +173,25 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.send_encrypted_icmp_error(packet, to, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        mss::enforce_mss(&env.topology, packet, egress.plan.giid);
+        enforce_mss(&env.topology, packet, egress.plan.giid);
         clamp_mss(packet, self.inner_mtu_of(to.hit.slot, to.path));
         rewrite_to_session_endpoints(packet, &route.key, to.hit.direction, size)?;
         // A shaping queue would split merged segments again.
-        let mark = self.shaping.mark(&env.topology, route.egress, packet.frame);
+        let mark = self
+            .output
+            .shaping
+            .mark(&env.topology, route.egress, packet.frame);
         let is_tcp = matches!(packet.ip.payload, Payload::Tcp { .. });
         if size == MtuCheckResult::Fits && is_tcp && mark.is_none() {
             rewrite::decrement_ttl(packet.frame, &packet.ip)?;
             rewrite::set_macs(packet.frame, route.dst_mac, route.src_mac);
-            self.out
+            self.output
+                .out
                 .transmit_mergeable(route.egress, packet.frame_without_padding()?);
             return Ok(self.finish_rebuilt_send(packet, to.hit, segment, Some(route.egress)));
         }
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
-            self.record_packet(packet, to.hit, segment);
+            self.sessions.record_packet(env, packet, to.hit, segment);
         }
         let mode = EgressAction::Transmit {
             egress: route.egress,
@@ -191,7 +199,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             src: route.src_mac,
             size,
         };
-        self.send(packet, mode)
+        self.output.send(packet, mode)
     }
 
     fn send_encrypted_icmp_error(
@@ -203,7 +211,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         build::check_icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
         let source = egress.source_for(to.egress_key.dst.ip)?.ip;
-        self.may_send_icmp_error(packet).then_some(())?;
+        self.output
+            .errors()
+            .may_send_icmp_error(packet)
+            .then_some(())?;
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
         self.encrypt_and_send_generated_frame(to.hit.slot, &error)

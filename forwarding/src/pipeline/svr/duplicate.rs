@@ -10,13 +10,15 @@ use types::peering::PathId;
 use types::{DropReason, FlowKey, Hop, Protocol};
 use wire::svr::{Capabilities, TcpSeqAck};
 
+use super::Peering;
 use super::encapsulate::is_neither_fragment_nor_gso;
 use super::send::EgressAndHeaders;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
     /// Chooses the path for a session's duplicates, if duplication applies: the best path other than `first` to the
     /// same peer.
     pub(super) fn choose_duplicate_path(
@@ -43,7 +45,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// The current path for a session's duplicates. `None` until the peer has replied, because it could not match
     /// duplicates to the session before that.
     pub(super) fn duplicate_path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
-        let (_, peering) = self.peer_session(slot)?;
+        let (_, peering) = self.sessions.peer_session(slot)?;
         let id = peering.remote.and(peering.duplicate_path)?;
         let mut paths = self.peers().usable_paths(peering.peer.as_str());
         paths.find(|it| it.id() == id)
@@ -72,7 +74,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Sends only the duplicate of a packet whose own next `hop` is unusable or unresolved. Returns whether it was
     /// sent.
-    pub(in crate::pipeline) fn try_send_duplicate_only(
+    pub(super) fn try_send_duplicate_only(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
@@ -81,7 +83,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Some(second) = self.duplicate_path_of(hit.slot) else {
             return Ok(false);
         };
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         let may_go = session.goes_to_peer(hit.direction)
             && packet.ip.ttl > 1
             && is_neither_fragment_nor_gso(packet);
@@ -94,7 +96,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn next_sequence_number(&mut self, slot: Slot) -> Result<MetadataMessage, DropReason> {
-        let sequence = self.state.table.duplication_sequence(slot);
+        let sequence = self.sessions.table.duplication_sequence(slot);
         let sequence = sequence.ok_or(DropReason::NoRoute)?;
         let number = sequence.next_number(self.env.unix_ms);
         Ok(MetadataMessage::SequenceNumber(number))
@@ -126,7 +128,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (number, stamp): (u64, MessageTimestamp),
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let sequence = self.state.table.duplication_sequence(hit.slot);
+        let sequence = self.sessions.table.duplication_sequence(hit.slot);
         if !sequence.is_some_and(|it| it.is_new(number, stamp)) {
             if let Some(path) = self.path_of_session(hit.slot) {
                 path.increment_counter(PathCounter::DuplicateEliminated);
@@ -136,7 +138,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let outcome = self.forward_data_after_metadata(packet, hit, data)?;
         // A packet that is queued for its neighbour passes here again, so it is recorded only once sent.
         if outcome == Outcome::Sent
-            && let Some(sequence) = self.state.table.duplication_sequence(hit.slot)
+            && let Some(sequence) = self.sessions.table.duplication_sequence(hit.slot)
         {
             sequence.mark_delivered(number, stamp);
         }

@@ -7,13 +7,14 @@ use svr::waypoint::WaypointPort;
 use types::{FlowKey, Protocol, SvrSessionInfo};
 use wire::svr::{Attributes, ControlType, Header, WaypointPair};
 
+use super::Peering;
 use super::message::VerifiedMetadata;
 use super::send::EgressAndHeaders;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::{Packet, Pipeline};
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Requests metadata from a peer whose packet matches no session here.
     pub(super) fn request_metadata(
         &mut self,
@@ -21,7 +22,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         path: &PathSnapshot,
     ) {
-        let (now, svr) = (self.env.now, &mut self.state.svr);
+        let (now, svr) = (self.env.now, &mut *self.svr);
         let route = EgressAndHeaders::reply_to(packet, key);
         let Some(route) = route.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
         else {
@@ -59,7 +60,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && metadata.header.tcp_seq_ack.is_some() == is_tcp
         };
         (event, metadata.attributes.uuid) == (Event::EnableMetadata, None)
-            && !self.peer_session(slot).is_some_and(matches_session)
+            && !self
+                .sessions
+                .peer_session(slot)
+                .is_some_and(matches_session)
     }
 
     /// Sends the session's original addresses and ports to a peer router that asks for the metadata of a flow with
@@ -75,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             it.peer == metadata.path.plan.peer && metadata.is_newest_for_session(session)
         };
         if self.peers().is_lost_session_recovery_enabled()
-            && self.peer_session(slot).is_some_and(may_match)
+            && self.sessions.peer_session(slot).is_some_and(may_match)
             && let Some(route) = EgressAndHeaders::reply_to(packet, &metadata.key)
             && self.may_request_metadata(&metadata.path.plan.peer, &metadata.key)
         {

@@ -5,32 +5,34 @@ use session::table::{SessionMatch, Slot};
 use svr::session_handshake::{Event, MetadataMessage};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::build::{TcpHeaderSource, rebuild_frame};
-use wire::icmp::{self, ErrorCause};
+use wire::icmp::ErrorCause;
 use wire::svr::{EMPTY_METADATA, Header, TcpSeqAck, has_cookie};
-use wire::{Payload, ipv6, udp};
+use wire::{Payload, icmp, ipv6, udp};
 
+use super::Peering;
 use super::send::{EgressAndHeaders, SIGNED_METADATA_TTL, tcp_numbers};
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::EgressAction;
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::output::egress::EgressAction;
+use crate::pipeline::packet::{Packet, classify_tcp_segment};
 use crate::state::outbox::Outbox;
 
 /// Metadata is added to a packet only if the result fits in this many bytes, the IPv6 minimum MTU (RFC 8200 §5).
 /// Otherwise it is sent first in a separate packet, so metadata never causes fragmentation or an ICMP error.
 const MAX_PACKET_LEN_WITH_METADATA: usize = 1_280;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Rebuilds and sends a packet of an SVR session if it needs metadata, escaping or echo encapsulation. Returns
     /// `false` if the caller should translate it normally.
-    pub(in crate::pipeline) fn try_send_rebuilt(
+    pub(super) fn try_send_rebuilt(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
         mode: EgressAction,
     ) -> Result<bool, DropReason> {
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         let is_echo = session.original_key().protocol.is_icmp();
         let via = egress_route(packet, mode, session.translated_key(hit.direction))?;
         let (_, data) = packet.ip.split_l4(packet.frame);
@@ -79,13 +81,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
         if is_syn && hit.direction == Direction::Forward {
             // A new SYN on the same ports: the responder may have removed the previous connection's session.
-            let table = &mut self.state.table;
+            let table = &mut self.sessions.table;
             table.update_replicated_svr_info(hit.slot, |it| it.remote = None);
             self.step_handshake(hit.slot, Event::Moved);
         }
         let message = self.step_handshake(hit.slot, Event::Sending);
         if let Some(message) = message
-            && let Some(handshake) = self.state.table.handshake_mut(hit.slot)
+            && let Some(handshake) = self.sessions.table.handshake_mut(hit.slot)
             && let Some(separate) = handshake.extra_out_of_band_message(message)
         {
             self.send_metadata_separately(packet, hit.slot, separate, via);
@@ -95,21 +97,21 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Updates the session and counters after a rebuilt packet was sent through `egress`, or only its duplicate was
     /// sent.
-    pub(in crate::pipeline) fn finish_rebuilt_send(
+    pub(super) fn finish_rebuilt_send(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
         segment: Option<session::SegmentKind>,
         egress: Option<PortIndex>,
     ) -> Outcome {
-        self.record_packet(packet, hit, segment);
+        self.sessions.record_packet(self.env, packet, hit, segment);
         self.env
             .counters
             .packets_forwarded
             .add(packet.volume().packets);
-        self.report_first_packet_of_epoch(packet.ingress);
+        self.output.report_first_packet_of_epoch(packet.ingress);
         if let Some(egress) = egress {
-            self.report_first_packet_of_epoch(egress);
+            self.output.report_first_packet_of_epoch(egress);
         }
         Outcome::Sent
     }
@@ -120,8 +122,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         data: core::ops::Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let segment = crate::pipeline::session_lookup::classify_tcp_segment(&packet.ip)?;
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let segment = classify_tcp_segment(&packet.ip)?;
+        let session = self.sessions.matched(hit.slot)?;
         if session.relays(hit.direction) {
             return self.relay_payload(packet, hit, data);
         }
@@ -134,7 +136,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Waiting);
         }
         self.enforce_path_mtu(packet, hit)?;
-        self.apply_session_marking(packet, hit)?;
+        self.output
+            .apply_session_marking(&mut self.sessions.table, packet, hit)?;
         let via = egress_route(packet, mode, leaving)?;
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
@@ -198,7 +201,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         via: &EgressAndHeaders,
     ) {
         let mode = if message == MetadataMessage::EnableMetadata {
-            let peering = self.peer_session(slot).map(|(_, it)| it);
+            let peering = self.sessions.peer_session(slot).map(|(_, it)| it);
             let other = peering.and_then(|it| self.peers().usable_paths(it.peer.as_str()).next());
             other.and_then(|other| Some((other, self.out_of_band_route(other)?)))
         } else {
@@ -231,12 +234,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..Header::default()
         };
         self.build_payload((slot, path), message, header, data)?;
-        let payload = std::mem::take(&mut self.state.svr.payload_buffer);
+        let payload = std::mem::take(&mut self.svr.payload_buffer);
         let fits = payload.len() <= max_payload;
         let segment = original_tcp_header(packet);
         let sent =
             fits.then(|| self.build_and_send_frame(via, SIGNED_METADATA_TTL, segment, &payload));
-        self.state.svr.payload_buffer = payload;
+        self.svr.payload_buffer = payload;
         if fits {
             path.increment_counter(PathCounter::MetadataAdded);
         }
@@ -305,22 +308,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         Err(DropReason::TooBig)
     }
 
-    pub(super) fn build_and_send_frame(
+    fn build_and_send_frame(
         &mut self,
         via: &EgressAndHeaders,
         ttl: u8,
         segment: TcpHeaderSource<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
-        let frame = &mut self.state.frame_buffer;
+        let frame = &mut *self.output.frame_buffer;
         rebuild_frame(frame, &via.frame_parts(ttl, segment, data)).ok_or(DropReason::Malformed)?;
-        self.shaping.transmit(
-            &self.env.topology,
-            self.out,
-            via.egress,
-            frame,
-            Offload::None,
-        );
+        self.output.transmit_built_frame(via.egress);
         Ok(())
     }
 }

@@ -6,13 +6,14 @@ use session::table::{SessionMatch, Slot};
 use svr::Cipher;
 use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Name, SvrRole};
-use wire::build::{self, FrameParts, TcpHeaderSource, rebuild_frame};
+use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::icmp::{ErrorCause, ReceivedErrorKind};
 use wire::svr::multiplex::PREFIX_LEN;
 use wire::svr::payload::{ENCRYPTION_OVERHEAD, Secret};
 use wire::svr::{ControlType, Header, TcpSeqAck};
-use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
+use wire::{Payload, build, ethernet, ipv4, ipv6, rewrite, udp};
 
+use super::Peering;
 use super::carriage::is_multiplexed_session;
 use super::encapsulate::{egress_route, segment_size};
 use super::message::VerifiedMetadata;
@@ -20,11 +21,14 @@ use super::send::{EgressAndHeaders, tcp_numbers};
 use crate::io::port::Offload;
 use crate::peers::keys::{KeysByPeer, PayloadSecrets};
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::{EgressAction, MtuCheckResult, check_mtu};
-use crate::pipeline::{Outcome, Packet, Pipeline, mss};
+use crate::pipeline::Outcome;
+use crate::pipeline::mss::enforce_mss;
+use crate::pipeline::output::egress::{EgressAction, MtuCheckResult, check_mtu};
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
 const OUTER_TTL: u8 = 64;
+
 /// The mask that copies only the DSCP bits to the outer header. That header is not ECN-capable, because the receiver
 /// discards its marks (RFC 6040 §4.1).
 const DSCP_MASK: u8 = 0xfc;
@@ -39,8 +43,8 @@ struct EncryptedPacketRoute<'k> {
     tos: u8,
 }
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
-    pub(in crate::pipeline) fn is_encrypted_service(&self, service: &Name) -> bool {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
+    pub(super) fn is_encrypted_service(&self, service: &Name) -> bool {
         let services = &self
             .env
             .topology
@@ -59,7 +63,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     where
         'a: 'k,
     {
-        let (env, session) = (self.env, self.state.table.get(slot));
+        let (env, session) = (self.env, self.sessions.table.get(slot));
         let service = session.ok_or(DropReason::NoRoute)?.service();
         Ok(negotiated.payload_secrets(&env.topology.plan.svr_peers, &path.plan, service))
     }
@@ -81,14 +85,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Encrypts a host's packet or ICMP error, and sends it to the peer.
-    pub(in crate::pipeline) fn send_encrypted(
+    pub(super) fn send_encrypted(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
         segment: Option<session::SegmentKind>,
     ) -> Result<Outcome, DropReason> {
         let slot = hit.slot;
-        let session = self.state.table.get(slot);
+        let session = self.sessions.table.get(slot);
         let session = session.filter(|it| it.goes_to_peer(hit.direction));
         let session = session.ok_or(DropReason::PayloadForged)?;
         let hop = session.hop(hit.direction);
@@ -123,11 +127,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             self.send_metadata_before_packet(packet, hit, path, &via)?;
             route.primary = Some(via);
         }
-        mss::enforce_mss(&self.env.topology, packet, hop.interface);
+        enforce_mss(&self.env.topology, packet, hop.interface);
         clamp_mss(packet, mtu);
-        let mut inner = std::mem::take(&mut self.state.svr.unencrypted_frame_buffer);
+        let mut inner = std::mem::take(&mut self.svr.unencrypted_frame_buffer);
         let sent = self.encrypt_segments(packet, &route, mtu, &mut inner);
-        self.state.svr.unencrypted_frame_buffer = inner;
+        self.svr.unencrypted_frame_buffer = inner;
         sent?;
         if matches!(packet.ip.payload, Payload::IcmpError(_)) {
             return Ok(Outcome::Sent);
@@ -146,9 +150,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             Some(MetadataMessage::Context) => {
                 // With the TCP sequence numbers, the responder can reset a connection for which neither router has a
                 // session.
-                let is_new = self.peer_session(hit.slot).is_some_and(|(session, it)| {
-                    session.tcp_state().is_some() && it.remote.is_none()
-                });
+                let is_new = self
+                    .sessions
+                    .peer_session(hit.slot)
+                    .is_some_and(|(session, it)| {
+                        session.tcp_state().is_some() && it.remote.is_none()
+                    });
                 let header = Header {
                     control_type: Some(ControlType::KeepAlive),
                     tcp_seq_ack: tcp_numbers(&packet.ip).filter(|_| is_new),
@@ -236,9 +243,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<(), DropReason> {
         let inner = frame.get(ethernet::HEADER_LEN..);
         let inner = inner.ok_or(DropReason::Malformed)?;
-        let sent_us = self.state.svr.next_timestamp_us(self.env);
-        let mut sealed = std::mem::take(&mut self.state.svr.ciphertext_buffer);
-        let cipher = self.state.table.svr_cipher(route.slot);
+        let sent_us = self.svr.next_timestamp_us(self.env);
+        let mut sealed = std::mem::take(&mut self.svr.ciphertext_buffer);
+        let cipher = self.sessions.table.svr_cipher(route.slot);
         cipher
             .ok_or(DropReason::NoRoute)?
             .encrypt(route.secret, sent_us, rand::random, inner, &mut sealed)
@@ -250,7 +257,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(second) = self.duplicate_path_of(route.slot) {
             self.send_encrypted_copy(route, second, &sealed)?;
         }
-        self.state.svr.ciphertext_buffer = sealed;
+        self.svr.ciphertext_buffer = sealed;
         Ok(())
     }
 
@@ -310,7 +317,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         rebuild_frame(&mut frame, &inside.frame_parts(OUTER_TTL, segment, &[]))?;
         let inner = frame.get(ethernet::HEADER_LEN..)?;
-        let sent_us = self.state.svr.next_timestamp_us(env);
+        let sent_us = self.svr.next_timestamp_us(env);
         let mut cipher = Cipher::new(metadata.attributes.uuid?, SvrRole::Responder);
         cipher.encrypt(secret, sent_us, rand::random, inner, &mut sealed)?;
         let segment = TcpHeaderSource::Generated(via.tcp_numbers);
@@ -320,13 +327,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Handles an ICMP error about an encrypted session. An error from the local site is encrypted and sent to the
     /// peer. An error from the WAN is not authenticated, so its only possible effect is to lower the path MTU.
-    pub(in crate::pipeline) fn encrypted_icmp_error(
+    pub(super) fn encrypted_icmp_error(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
         kind: ReceivedErrorKind,
     ) -> Result<Outcome, DropReason> {
-        let session = self.state.table.get(hit.slot);
+        let session = self.sessions.table.get(hit.slot);
         if session.is_some_and(|it| it.goes_to_peer(hit.direction)) {
             return self.send_encrypted(packet, hit, None);
         }
@@ -350,7 +357,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// The longest IP packet that the encrypted session in `slot` can send on its `path`.
     pub(super) fn inner_mtu_of(&self, slot: Slot, path: &PathSnapshot) -> u16 {
         let is_multiplexed = self
-            .state
+            .sessions
             .table
             .get(slot)
             .is_some_and(is_multiplexed_session);
@@ -360,7 +367,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// The longest IP packet that `path` carries encrypted, without multiplexing.
-    pub(super) fn inner_mtu(&self, path: &PathSnapshot) -> u16 {
+    fn inner_mtu(&self, path: &PathSnapshot) -> u16 {
         let interface = self.env.topology.by_giid(path.plan.interface);
         let link = interface.map_or(0, |it| it.plan.mtu);
         link.min(path.mtu.get(self.env.now))
@@ -378,7 +385,7 @@ fn encryption_overhead(path: &PathSnapshot) -> u16 {
 }
 
 /// Lowers the MSS option of a SYN so that segments fit into `mtu`.
-pub(super) fn clamp_mss(packet: &mut Packet<'_>, mtu: u16) {
+pub(in crate::pipeline) fn clamp_mss(packet: &mut Packet<'_>, mtu: u16) {
     let headers = if packet.ip.src.is_ipv4() { 40 } else { 60 };
     rewrite::clamp_mss(packet.frame, &packet.ip, mtu.saturating_sub(headers));
 }

@@ -5,8 +5,8 @@ use types::Name;
 use types::peering::MIN_WAYPOINT_PORT_COUNT;
 use wire::svr::{Attributes, Capabilities, ControlType, Header};
 
+use super::Peering;
 use crate::peers::inventory::short_session_id;
-use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 
 /// A list of session IDs is sent to the peer, in one packet, once it has grown to this many bytes.
@@ -14,13 +14,12 @@ const MAX_SESSION_LIST_BYTES: usize = 960;
 /// The lowest responder port in the header of a session list. The port encodes the hash bucket of the listed sessions.
 const SESSION_LIST_BUCKET_BASE_PORT: u16 = 16_384;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Adds the session in `slot` to the list of sessions for its peer, if one is being collected after a takeover.
     pub(super) fn add_to_session_list_for_peer(&mut self, slot: Slot) -> Option<()> {
-        let session = self.state.table.get(slot)?;
+        let session = self.sessions.table.get(slot)?;
         let peering = &session.svr_state()?.peering;
         let lists = self
-            .state
             .svr
             .inventory
             .unsent_session_ids
@@ -41,12 +40,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Sends the unsent session lists to their peers at the end of a scan of the session table.
     pub(crate) fn flush_session_lists(&mut self) {
-        for (peer, lists) in std::mem::take(&mut self.state.svr.inventory.unsent_session_ids) {
+        for (peer, lists) in std::mem::take(&mut self.svr.inventory.unsent_session_ids) {
             for (port, list) in lists {
                 self.send_session_list(&peer, port, &list);
             }
         }
-        self.state.svr.inventory.expire(self.env.now);
+        self.svr.inventory.expire(self.env.now);
     }
 
     fn send_session_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
@@ -58,7 +57,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             responder_port: Some(port),
             ..Header::default()
         };
-        let svr = &mut self.state.svr;
+        let svr = &mut *self.svr;
         svr.payload_buffer.clear();
         svr.append_signed_metadata((self.env, path), (header, &Attributes::default()), list)
             .ok()?;

@@ -15,9 +15,11 @@ use wire::build::TcpHeaderSource;
 use wire::svr::key_exchange::{Datagram, MessageType};
 use wire::svr::{Attributes, Header, MetadataBlock, TcpSeqAck};
 
+use super::Peering;
 use super::send::{EgressAndHeaders, SIGNED_METADATA_TTL};
 use crate::peers::{KeyExchangeProblem, PathSnapshot};
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::Packet;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
@@ -73,10 +75,10 @@ impl BatchEnv {
     }
 }
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
     /// Follows a change of the plan or the role, and handles the requests of other shards. Runs on the first shard.
     pub(crate) fn update_key_exchanges(&mut self) {
-        let (env, exchanges) = (self.env, &mut self.state.svr.key_exchanges);
+        let (env, exchanges) = (self.env, &mut self.svr.key_exchanges);
         let is_active = env.roles[GroupId::First].is_active();
         let plan = is_active.then_some(&env.topology.plan.svr_peers);
         if plan.map(Arc::as_ptr) != exchanges.plan.as_ref().map(Arc::as_ptr) {
@@ -106,7 +108,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Tells each key exchange whether its peer has a path, if the paths have changed. Runs on the first shard.
     pub(crate) fn track_reachable_peers(&mut self) {
-        let exchanges = &mut self.state.svr.key_exchanges;
+        let exchanges = &mut self.svr.key_exchanges;
         if exchanges.by_peer.is_empty() {
             return;
         }
@@ -130,7 +132,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     pub(crate) fn run_key_exchange_timers(&mut self) {
-        let (now, exchanges) = (self.env.now, &mut self.state.svr.key_exchanges);
+        let (now, exchanges) = (self.env.now, &mut self.svr.key_exchanges);
         if exchanges.next_deadline.take_if(|it| *it <= now).is_none() {
             return;
         }
@@ -264,9 +266,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return;
         }
         let (all, plan) = (self.env.shared.svr_keys.load(), &self.peers().plan);
-        let session = self.state.table.get(slot);
+        let session = self.sessions.table.get(slot);
         let secrets = session.map(|it| all.payload_secrets(plan, &path.plan, it.service()));
-        if let Some((secrets, cipher)) = secrets.zip(self.state.table.svr_cipher(slot)) {
+        if let Some((secrets, cipher)) = secrets.zip(self.sessions.table.svr_cipher(slot)) {
             cipher.forget_keys_of_other_secrets(secrets.sending, secrets.receiving);
         }
     }
@@ -279,7 +281,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn may_react_to_unknown_key(&mut self, peer: &Name, source: IpAddr) -> bool {
-        let exchanges = &mut self.state.svr.key_exchanges;
+        let exchanges = &mut self.svr.key_exchanges;
         exchanges.may_react_to(peer, source, self.env.now)
     }
 
@@ -302,7 +304,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             self.step_key_exchange(peer, Event::KeysRequested, None);
         } else {
             env.shared.svr_keys.request_keys(peer);
-            self.out.wake_all_workers();
+            self.output.out.wake_all_workers();
         }
     }
 
@@ -340,7 +342,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Err(REFUSED);
         };
         if env.shard_index != ShardIndex(0) {
-            let handed = self.hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))?;
+            let handed =
+                self.output
+                    .hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))?;
             return handed.ok_or(REFUSED);
         }
         let reply = EgressAndHeaders::reply_to(packet, key);
@@ -356,7 +360,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         event: Event<'_>,
         reply_route: Option<EgressAndHeaders>,
     ) -> Option<DropReason> {
-        let (env, exchanges) = (self.env, &mut self.state.svr.key_exchanges);
+        let (env, exchanges) = (self.env, &mut self.svr.key_exchanges);
         if matches!(event, Event::KeysRequested) && !exchanges.admits_request_for(peer, env.now) {
             return None;
         }
@@ -370,7 +374,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         for action in output {
             match action {
                 Action::PublishKeys => {
-                    if let Some(exchange) = self.state.svr.key_exchanges.by_peer.get(peer) {
+                    if let Some(exchange) = self.svr.key_exchanges.by_peer.get(peer) {
                         env.shared.svr_keys.publish(peer, exchange);
                     }
                 }

@@ -1,15 +1,15 @@
 //! Secure vector routing (SVR): sessions between this router and a peer.
 //!
 //! ```text
-//!  to a peer:    classify ─► select_path ─► egress ─► encapsulate ─► send
-//!                                                      └─► duplicate (on a second path)
-//!  from a peer:  session_lookup ─► receive ─► accept ─► encapsulate
-//!                                    ├─► enable_metadata (packets without a session)
-//!                                    └─► path_messages (hellos and probes) ─► paths
+//!  to a peer:    first_packet ─► select_path ─► forward ─► encapsulate ─► send
+//!                                                           └─► duplicate (on a second path)
+//!  from a peer:  receive ─► accept ─► encapsulate
+//!                  ├─► enable_metadata (packets without a session)
+//!                  └─► path_messages (hellos and probes) ─► paths
 //!  background:   revalidate ─► select_path      monitor (silence, peer restart) ─► send
 //! ```
 //!
-//! A packet of a known session without metadata skips these stages and is translated like any
+//! A packet of a known session without metadata passes only `forward`, and is translated like any
 //! other. Packets of encrypted sessions pass `encrypt` and `decrypt` instead of `encapsulate`.
 //! `relay` joins two sessions with different peers.
 //! `carriage` decides which sessions are encrypted, and which of those `multiplex` carries.
@@ -22,6 +22,7 @@ mod duplicate;
 mod enable_metadata;
 mod encapsulate;
 mod encrypt;
+mod forward;
 mod inventory;
 mod key_exchange;
 mod message;
@@ -38,37 +39,42 @@ mod select_path;
 mod send;
 mod silence;
 
-use session::table::{Session, Slot};
+use session::table::Slot;
 use svr::session_handshake::{Event, MetadataMessage, State};
-use svr::waypoint::{HashBucket, WaypointPort, is_virtual};
+use svr::waypoint::is_virtual;
 use types::{FlowKey, Hop, Name, SvrSessionInfo};
 use wire::svr::Header;
 
-use super::Pipeline;
-use crate::model::plan::Interface;
+use super::output::Output;
+use super::sessions::Sessions;
 use crate::peers::{PathSnapshot, SvrPeersSnapshot};
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
+use crate::state::svr::SvrState;
 
 /// The tenant name in the metadata of sessions without a tenant.
 const GLOBAL_TENANT: &str = "<global>";
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// The hash bucket encoded in a packet's waypoint port, if the packet is to be treated as SVR traffic.
-    pub(super) fn hash_bucket_of_waypoint_port(
-        &self,
-        interface: &Interface,
-        key: &FlowKey,
-    ) -> Option<HashBucket> {
-        if is_virtual(key.dst.ip) {
-            return WaypointPort::of_arriving_packet(key).map(WaypointPort::hash_bucket);
+/// Runs the paths to peers, and carries the packets of peer sessions.
+pub(crate) struct Peering<'a, 'o, O> {
+    env: &'a BatchEnv,
+    svr: &'a mut SvrState,
+    sessions: &'a mut Sessions,
+    output: &'a mut Output<'o, O>,
+}
+
+impl<'a, 'o, O: Outbox> Peering<'a, 'o, O> {
+    pub(super) const fn new(
+        svr: &'a mut SvrState,
+        sessions: &'a mut Sessions,
+        output: &'a mut Output<'o, O>,
+    ) -> Self {
+        Self {
+            env: output.env,
+            svr,
+            sessions,
+            output,
         }
-        let (peers, giid) = (self.peers(), interface.plan.giid);
-        peers.is_waypoint_address(giid, key.dst.ip).then_some(())?;
-        let bucket = WaypointPort::of_arriving_packet(key)?.hash_bucket();
-        // Source NAT uses the same address and port range as waypoints.
-        let is_free = || self.env.shared.steering.inside_endpoint_of(key).is_none();
-        let path = peers.path_with_remote_address(giid, key.dst.ip, key.src.ip);
-        (path.is_some() || is_free()).then_some(bucket)
     }
 
     fn peers(&self) -> &'a SvrPeersSnapshot {
@@ -102,23 +108,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         trusted.is_some_and(|it| !it.keys.is_empty())
     }
 
-    fn peer_session(&self, slot: Slot) -> Option<(&Session, &SvrSessionInfo)> {
-        let session = self.state.table.get(slot)?;
-        Some((session, &session.svr_state()?.peering))
-    }
-
     fn svr_session_info(&self, slot: Slot) -> Option<&SvrSessionInfo> {
-        self.peer_session(slot).map(|(_, peering)| peering)
+        self.sessions.peer_session(slot).map(|(_, peering)| peering)
     }
 
     /// Whether the rate limits allow sending a metadata request about the flow `key` to `peer` now.
     fn may_request_metadata(&mut self, peer: &Name, key: &FlowKey) -> bool {
-        self.state.svr.may_request_metadata(peer, key, self.env.now)
+        self.svr.may_request_metadata(peer, key, self.env.now)
     }
 
     /// The path that a session is on, if the configuration still has it.
     fn path_of_session(&self, slot: Slot) -> Option<&'a PathSnapshot> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let view = session.svr_waypoints(peering.end);
         if is_virtual(view.own.ip) {
             let path = self.multiplexed_path(view.peer.ip);
@@ -148,14 +149,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Feeds `event` to a session's handshake state machine, and updates the counters. Returns the metadata to send to
     /// the peer, if any.
     fn step_handshake(&mut self, slot: Slot, event: Event) -> Option<MetadataMessage> {
-        let before = self.state.table.handshake_mut(slot).map(|it| it.state());
-        let step = self.state.table.step_handshake(slot, event, self.env.now);
+        let before = self.sessions.table.handshake_mut(slot).map(|it| it.state());
+        let step = self
+            .sessions
+            .table
+            .step_handshake(slot, event, self.env.now);
         if let Some(health) = step.health_event
             && let Some(path) = self.path_of_session(slot)
         {
             path.counters.count_session_health_event(health);
         }
-        let state = self.state.table.handshake_mut(slot).map(|it| it.state());
+        let state = self.sessions.table.handshake_mut(slot).map(|it| it.state());
         if matches!(
             (event, state),
             (
@@ -163,11 +167,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 Some(State::Resync(_))
             ) | (Event::DatagramSessionMoved, _)
         ) {
-            self.state.svr.extend_session_monitoring(self.env.now);
+            self.svr.extend_session_monitoring(self.env.now);
         }
         match [before, state].map(|it| matches!(it, Some(State::Moving(_)))) {
-            [false, true] => self.state.svr.move_window.on_sent(self.env.now),
-            [true, false] => self.state.svr.move_window.on_ack(),
+            [false, true] => self.svr.move_window.on_sent(self.env.now),
+            [true, false] => self.svr.move_window.on_ack(),
             [false, false] | [true, true] => {}
         }
         step.message

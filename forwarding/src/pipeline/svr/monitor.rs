@@ -5,17 +5,17 @@ use svr::session_handshake::{Event, MetadataMessage, State};
 use types::{Instant, Protocol, SvrRole};
 use wire::svr::{HealthCheck, TcpSeqAck};
 
+use super::Peering;
 use super::carriage::is_multiplexed_session;
 use crate::peers::PathSnapshot;
-use crate::pipeline::Pipeline;
-use crate::state::offload::fast_path_traffic;
+use crate::pipeline::sessions::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Checks the SVR session at table `index`, if there is one. Returns whether metadata was sent to its peer.
     pub(crate) fn run_session_timers(&mut self, index: u32) -> bool {
         let peers = self.peers();
-        let slot = self.state.table.occupied_slot_at(index);
+        let slot = self.sessions.table.occupied_slot_at(index);
         let slot = slot.filter(|_| peers.node_active_since.is_some());
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of_session(slot)?)))
         else {
@@ -29,6 +29,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.follow_nat_changes(slot, path);
         // A session that the peer has never accepted still sends its context with its packets.
         let was_known = self
+            .sessions
             .peer_session(slot)
             .is_some_and(|(it, _)| it.is_accepted_by_peer());
         let takeover_at = self.peer_takeover_time_if_session_lost(slot, path);
@@ -39,8 +40,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(message) = message else {
             return self.send_nat_keepalive_if_due(slot, path).is_some();
         };
-        self.state.svr.extend_session_monitoring(self.env.now);
-        let state = self.state.table.handshake_mut(slot).map(|it| it.state());
+        self.svr.extend_session_monitoring(self.env.now);
+        let state = self.sessions.table.handshake_mut(slot).map(|it| it.state());
         let route = if matches!(state, Some(State::Moving(_))) {
             self.in_band_route(slot, TcpSeqAck::default())
         } else {
@@ -51,7 +52,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Starts the recovery of a session whose waypoints a NAT on its path may have changed.
     fn follow_nat_changes(&mut self, slot: Slot, path: &PathSnapshot) {
-        let session = self.peer_session(slot);
+        let session = self.sessions.peer_session(slot);
         let Some((_, peering)) = session.filter(|(it, _)| !is_multiplexed_session(it)) else {
             return;
         };
@@ -75,8 +76,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
         path: &PathSnapshot,
     ) -> Option<Instant> {
-        let (at, (session, peering)) = (path.state.peer_takeover_at?, self.peer_session(slot)?);
-        let inventory = &self.state.svr.inventory;
+        let (at, (session, peering)) = (
+            path.state.peer_takeover_at?,
+            self.sessions.peer_session(slot)?,
+        );
+        let inventory = &self.svr.inventory;
         (!session.is_closed()
             && inventory.is_missing_on_peer(&peering.peer, peering.uuid, at, self.env.now))
         .then_some(at)
@@ -84,7 +88,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Refreshes the NAT binding of a session with a health check, if that is due. The session's idle timer keeps running.
     fn send_nat_keepalive_if_due(&mut self, slot: Slot, path: &PathSnapshot) -> Option<()> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let is_needed = peering.end == SvrRole::Initiator
             && peering.tunnel_protocol() == Protocol::UDP
             && session.is_accepted_by_peer()
@@ -92,7 +96,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && !session.is_closed();
         let interval = path.keepalive_interval(peering.encrypted);
         let interval = interval.filter(|_| is_needed)?;
-        let (handshake, now) = (self.state.table.handshake_mut(slot)?, self.env.now);
+        let (handshake, now) = (self.sessions.table.handshake_mut(slot)?, self.env.now);
         handshake.take_due_keepalive(interval, now).then_some(())?;
         let route = self.in_band_route(slot, TcpSeqAck::default())?;
         let check = MetadataMessage::Check(HealthCheck::Request);
@@ -106,7 +110,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (peers, now) = (self.peers(), self.env.now);
         let timeout = peers.plan.lost_session_detection.inactivity_timeout();
         let timeout = timeout.filter(|_| path.state.supports_health_checks());
-        let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
+        let Some((timeout, session)) = timeout.zip(self.sessions.table.get(slot)) else {
             return false;
         };
         let Some(peered) = session
@@ -122,10 +126,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let direction = peered.peering.end.direction_from_peer();
         let is_offloaded = session.is_offloaded(direction);
-        let offloaded = is_offloaded.then(|| fast_path_traffic(&*self.out, session, direction));
+        let offloaded =
+            is_offloaded.then(|| fast_path_traffic(&*self.output.out, session, direction));
         let offloaded_at = offloaded.and_then(|it| it.last_packet_at);
         let last_received_at = offloaded_at.unwrap_or(last_received_at);
-        if let Some(handshake) = self.state.table.handshake_mut(slot) {
+        if let Some(handshake) = self.sessions.table.handshake_mut(slot) {
             handshake.record_received(last_received_at);
         }
         last_received_at + timeout <= now

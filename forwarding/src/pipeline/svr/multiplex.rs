@@ -10,12 +10,13 @@ use wire::Payload;
 use wire::svr::PORT;
 use wire::svr::multiplex::{MultiplexedPorts, PREFIX_LEN};
 
+use super::Peering;
 use crate::model::plan::Interface;
 use crate::peers::PathSnapshot;
-use crate::pipeline::{Packet, Pipeline};
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
     /// The virtual flow key of a multiplexed datagram that has arrived with `key`; `None` for any other packet.
     pub(in crate::pipeline) fn demultiplex(
         &mut self,
@@ -60,7 +61,7 @@ impl PathSnapshot {
     }
 
     /// Whether a packet with the real or virtual flow `key` comes from the peer's end of this path.
-    pub(super) fn is_source_of(&self, key: &FlowKey) -> bool {
+    pub(in crate::pipeline) fn is_source_of(&self, key: &FlowKey) -> bool {
         multiplexed_path_id(key.src.ip).map_or_else(
             || self.has_remote_address(key.src.ip),
             |id| id == self.stable_id(),

@@ -4,9 +4,9 @@ use session::policy::{PolicyIngress, ServiceRouting};
 use session::table::{Session, relay_hop};
 use types::{Direction, DropReason, FlowKey, Giid, Hop, Name};
 
+use super::Peering;
+use crate::decision::peer_choice::SessionPeers;
 use crate::model::plan::Interface;
-use crate::pipeline::Pipeline;
-use crate::pipeline::peer_choice::SessionPeers;
 use crate::state::outbox::Outbox;
 
 /// The sender of an initiator's session as the policy sees it, and the way back to it.
@@ -29,7 +29,7 @@ impl SessionOrigin {
         }
     }
 
-    pub(super) const fn ingress(&self) -> PolicyIngress<'_> {
+    pub(in crate::pipeline) const fn ingress(&self) -> PolicyIngress<'_> {
         PolicyIngress {
             interface: self.interface,
             tenant: self.tenant.as_ref(),
@@ -44,7 +44,7 @@ impl SessionOrigin {
     }
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// The origin of an initiator's `session`; `None` if its interface or its responder leg is gone.
     pub(super) fn origin_of_session(&self, session: &Session) -> Option<SessionOrigin> {
         let context = session.original_key();
@@ -60,8 +60,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// The origin of the flow `context` according to its responder leg; `None` if no peer has sent it to be relayed.
     pub(super) fn origin_of_relayed_flow(&self, context: &FlowKey) -> Option<SessionOrigin> {
-        let hit = self.state.table.lookup(&context.reversed())?;
-        let (session, peering) = self.peer_session(hit.slot)?;
+        let hit = self.sessions.table.lookup(&context.reversed())?;
+        let (session, peering) = self.sessions.peer_session(hit.slot)?;
         let is_responder_leg = session.relays(Direction::Forward) && peering.context == *context;
         is_responder_leg.then(|| SessionOrigin {
             interface: session.ingress_interface(Direction::Forward),

@@ -10,17 +10,19 @@ use wire::build::TcpHeaderSource;
 use wire::icmp::ReceivedErrorKind;
 use wire::svr::{HELLO_REQUEST, Header, MetadataBlock, PORT, has_cookie};
 
+use super::Peering;
 use super::send::{EgressAndHeaders, SIGNED_METADATA_TTL};
 use crate::model::plan::Interface;
 use crate::peers::PathCounter;
 use crate::peers::table::PathMessageOrigin;
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
 
 const MALFORMED: DropReason = DropReason::MetadataMalformed;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Handles a datagram to the SVR control port that concerns a path. Returns `None` if it is no such message.
     pub(super) fn handle_path_packet(
         &mut self,
@@ -34,7 +36,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let mut offsets = [0, wire::bfd::PACKET_LEN].into_iter();
         let offset = offsets.find(|at| payload.get(*at..).is_some_and(has_cookie))?;
-        let elsewhere = self.hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key));
+        let elsewhere =
+            self.output
+                .hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key));
         Some(elsewhere.transpose().unwrap_or_else(|| {
             let (_, payload) = packet.ip.split_l4(packet.frame);
             self.receive_path_message(interface, key, payload, offset)
@@ -60,10 +64,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Asks the sender of a datagram from an unknown source for a hello, in case it is a peer whose address has changed.
     /// The request is shorter than `packet` and rate-limited, so it is useless for amplification.
-    pub(in crate::pipeline) fn request_hello(&mut self, packet: &Packet<'_>) {
+    pub(super) fn request_hello(&mut self, packet: &Packet<'_>) {
         let is_longer = packet.ip.split_l4(packet.frame).1.len() > HELLO_REQUEST.len();
         if let Some(key) = packet.ip.flow_key().filter(|_| is_longer)
-            && self.state.svr.may_request_hello(key.src, self.env.now)
+            && self.svr.may_request_hello(key.src, self.env.now)
             && let Some(route) = EgressAndHeaders::reply_to(packet, &key)
         {
             let segment = TcpHeaderSource::Generated(route.tcp_numbers);
@@ -85,11 +89,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             .path_from(interface.plan.giid, key.dst.ip, key.src);
         let plan = &path.ok_or(DropReason::UnknownPeer)?.plan;
         if let Some(elsewhere) =
-            self.hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))?
+            self.output
+                .hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))?
         {
             return Ok(elsewhere);
         }
-        let mut paths = self.state.svr.paths.paths_to(plan.peer.as_str());
+        let mut paths = self.svr.paths.paths_to(plan.peer.as_str());
         let found = paths.find_map(|(at, it)| it.snapshot.plan.is_same_path(plan).then_some(at));
         drop(paths);
         let handled = found.and_then(|position| self.handle_path_event(position, event));
@@ -119,7 +124,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             peer_interface: control.and(header.sender_interface),
             discriminator: control.and_then(|it| it.your_discriminator),
         };
-        let svr = &mut self.state.svr;
+        let svr = &mut *self.svr;
         let adjacency = svr
             .paths
             .adjacency_at(&origin)
@@ -136,7 +141,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             None => self.receive_probe_or_report(position.ok_or(DropReason::UnknownPeer)?, header),
         });
-        if let Some(path) = position.and_then(|it| self.state.svr.paths.get(it)) {
+        if let Some(path) = position.and_then(|it| self.svr.paths.get(it)) {
             let counts = [
                 (PathCounter::Forged, DropReason::MetadataForged),
                 (PathCounter::Stale, DropReason::MetadataStale),
@@ -155,7 +160,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         origin: &PathMessageOrigin<'_>,
         hello: &Hello,
     ) -> Result<(), DropReason> {
-        let (now, table) = (self.env.now, &mut self.state.svr.paths);
+        let (now, table) = (self.env.now, &mut self.svr.paths);
         let is_own = position.and_then(|it| table.get(it)).is_some_and(|it| {
             it.machine.is_named_by(hello) || it.snapshot.state.peer_endpoint == hello.from
         });
@@ -187,7 +192,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Asks the source of `hello` to prove that it is the peer's end of the path at `position`, which stays unchanged.
     fn challenge(&mut self, position: usize, hello: &Hello) -> Option<()> {
-        let table = &mut self.state.svr.paths;
+        let table = &mut self.svr.paths;
         let control = table
             .machine_mut(position)?
             .challenge(hello, self.env.now)?;
@@ -203,7 +208,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         header: &Header<'_>,
     ) -> Result<(), DropReason> {
         let sent_us = header.sent_at_unix_us.ok_or(MALFORMED)?;
-        let table = &mut self.state.svr.paths;
+        let table = &mut self.svr.paths;
         if let Some(probe) = header.path_probe_request {
             let machine = table.machine_mut(position);
             let is_new = machine.is_some_and(|it| it.record_probe_if_new(sent_us));

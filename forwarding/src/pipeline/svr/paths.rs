@@ -10,20 +10,20 @@ use types::{Endpoint, GroupId, Name};
 use wire::svr::{Attributes, Capabilities, Header, PathQualityProbe, SenderId};
 use wire::{ipv4, ipv6, udp};
 
+use super::Peering;
 use crate::peers::{PathCounter, PathSnapshot, crosses_quality_limit};
-use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 use crate::state::svr::replace_if_other;
 
 /// How often the report of a lost carrier is sent on each working path. If all copies are lost, BFD finds the failure.
 const CARRIER_LOSS_REPORT_COPIES: usize = 2;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Follows changes of the plan, the role, the links and the neighbours, and publishes a snapshot if one is due.
     pub(crate) fn update_path_state_machines(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.svr_peers);
         let is_active = env.roles[GroupId::First].is_active();
-        let (exchange, svr) = (&env.shared.svr_path_exchange, &mut self.state.svr);
+        let (exchange, svr) = (&env.shared.svr_path_exchange, &mut *self.svr);
         let seen = &mut svr.path_inputs;
         let is_outdated = !svr.paths.is_built_for(plan, is_active)
             || !is_active
@@ -37,7 +37,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if is_active && !plan.paths.is_empty() {
             let (seen, without_carrier) = (
-                &mut self.state.svr.path_inputs,
+                &mut self.svr.path_inputs,
                 &exchange.interfaces_without_carrier,
             );
             let changes = [
@@ -52,7 +52,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.apply_link_states();
             }
             if has_new_neighbors {
-                let waiting = std::mem::take(&mut self.state.svr.paths.hellos_awaiting_neighbor);
+                let waiting = std::mem::take(&mut self.svr.paths.hellos_awaiting_neighbor);
                 for (position, control) in waiting {
                     self.send_hello(position, control);
                 }
@@ -62,7 +62,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn rebuild_path_table(&mut self, is_active: bool) {
-        let (env, table) = (self.env, &mut self.state.svr.paths);
+        let (env, table) = (self.env, &mut self.svr.paths);
         let (shared, exchange) = (&env.shared, &env.shared.svr_path_exchange);
         let records = if table.is_active() {
             Arc::new(table.records())
@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let plan = &env.topology.plan.svr_peers;
         table.rebuild((plan, is_active), &records, (env.now, env.unix_ms));
         // Otherwise a standby would keep an old configuration in memory.
-        self.state.svr.path_inputs.topology = None;
+        self.svr.path_inputs.topology = None;
     }
 
     /// Tells each path whether its interface can send, and reports lost carriers to the peers.
@@ -91,8 +91,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             .interfaces_without_carrier
             .load_full();
         let mut failed_ends = Vec::new();
-        for position in 0..self.state.svr.paths.path_count() {
-            let path = self.state.svr.paths.get(position).map(|it| &it.snapshot);
+        for position in 0..self.svr.paths.path_count() {
+            let path = self.svr.paths.get(position).map(|it| &it.snapshot);
             if let Some(PathSnapshot { plan, state, .. }) = path
                 && state.status != Status::Down
                 && without_carrier.contains(&plan.interface)
@@ -110,7 +110,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Tells the path at `position` whether its interface has a carrier and an address, and its MTU.
     pub(super) fn apply_link_state(&mut self, position: usize) -> Option<()> {
-        let plan = &self.state.svr.paths.get(position)?.snapshot.plan;
+        let plan = &self.svr.paths.get(position)?.snapshot.plan;
         let without_carrier = &self.env.shared.svr_path_exchange.interfaces_without_carrier;
         let can_send =
             plan.has_local_address() && !without_carrier.load().contains(&plan.interface);
@@ -131,7 +131,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             carrier_lost_flag: Some(()),
             ..Header::default()
         };
-        let paths = self.state.svr.paths.paths_to(peer.as_str());
+        let paths = self.svr.paths.paths_to(peer.as_str());
         let paths = paths.map(|(_, it)| &it.snapshot).filter(|it| {
             it.state.status != Status::Down && it.state.capabilities.has(Capabilities::NAMED_PATHS)
         });
@@ -148,12 +148,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(crate) fn run_path_timers(&mut self) {
         let now = self.env.now;
         // A path that is due again at once waits for the next call.
-        for _ in 0..self.state.svr.paths.path_count() {
-            let Some(position) = self.state.svr.paths.pop_due_path(now) else {
+        for _ in 0..self.svr.paths.path_count() {
+            let Some(position) = self.svr.paths.pop_due_path(now) else {
                 break;
             };
             self.handle_path_event(position, Event::Tick);
-            let table = &mut self.state.svr.paths;
+            let table = &mut self.svr.paths;
             if let Some(path) = table.get(position).filter(|it| it.machine.has_expired(now)) {
                 let (peer, address) = (&path.snapshot.plan.peer, path.snapshot.state.peer_endpoint);
                 tracing::info!(%peer, %address, "removed a learned peer path that has stayed down");
@@ -162,7 +162,6 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.publish_paths_if_due();
         if self
-            .state
             .svr
             .fast_path_bypass_ends_at
             .is_some_and(|at| at <= now)
@@ -172,7 +171,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn publish_paths_if_due(&mut self) {
-        let (shared, table) = (&self.env.shared, &mut self.state.svr.paths);
+        let (shared, table) = (&self.env.shared, &mut self.svr.paths);
         let Some((snapshot, is_urgent)) = table.take_due_snapshot(self.env.now) else {
             return;
         };
@@ -182,26 +181,26 @@ impl<O: Outbox> Pipeline<'_, O> {
             let own_records = &shared.svr_path_exchange.own_records;
             own_records.send_if_changed(records.unwrap_or_default());
             self.suspend_offload_on_failed_paths();
-            self.out.wake_all_workers();
+            self.output.out.wake_all_workers();
         }
     }
 
     /// Diverts the flows of recently failed paths from the fast path, so that shards see their packets and move busy
     /// sessions first.
     fn suspend_offload_on_failed_paths(&mut self) {
-        let svr = &mut self.state.svr;
+        let svr = &mut *self.svr;
         let failed = svr.paths.recently_failed_paths(self.env.now);
         let (failed, ends): (Vec<_>, Vec<_>) = failed.unzip();
         svr.fast_path_bypass_ends_at = ends.into_iter().min();
         if failed != svr.paths_bypassing_fast_path {
-            self.out.set_paths_bypassing_fast_path(&failed);
+            self.output.out.set_paths_bypassing_fast_path(&failed);
             svr.paths_bypassing_fast_path = failed;
         }
     }
 
     /// Sends a hello on each path to `peer` now, and asks for a reply.
     pub(super) fn send_hellos_to_peer(&mut self, peer: &Name) {
-        let paths = self.state.svr.paths.paths_to(peer.as_str());
+        let paths = self.svr.paths.paths_to(peer.as_str());
         for position in paths.map(|(it, _)| it).collect::<Vec<_>>() {
             self.handle_path_event(position, Event::SigningKeysReady);
         }
@@ -209,7 +208,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Feeds `event` to the path at `position`, and performs the resulting actions.
     pub(super) fn handle_path_event(&mut self, position: usize, event: Event) -> Option<()> {
-        let (env, table) = (self.env, &mut self.state.svr.paths);
+        let (env, table) = (self.env, &mut self.svr.paths);
         let (before, actions) = table.handle(position, event, env.now)?;
         let path = table.get(position)?.snapshot.clone();
         if path.state != before {
@@ -238,12 +237,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Sends a hello on the path at `position`, or keeps it until the neighbour table changes.
     fn send_hello(&mut self, position: usize, control: ControlPacket) {
-        let path = self.state.svr.paths.get(position).map(|it| &it.snapshot);
+        let path = self.svr.paths.get(position).map(|it| &it.snapshot);
         let Some(path) = path.filter(|it| self.env.can_sign_for(&it.plan)).cloned() else {
             return;
         };
         let is_sent = self.transmit_hello(&path, control, Some(path.state.peer_endpoint));
-        let waiting = &mut self.state.svr.paths.hellos_awaiting_neighbor;
+        let waiting = &mut self.svr.paths.hellos_awaiting_neighbor;
         if is_sent {
             waiting.remove(&position);
         } else {
@@ -288,7 +287,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn ms_since_start_without_sessions(&self, peer: &Name) -> Option<u32> {
         let replicated = &self.env.shared.svr_peers_with_replicated_state;
-        let since = self.state.svr.paths.active_since();
+        let since = self.svr.paths.active_since();
         let since = since.filter(|_| replicated.has_no_replicated_sessions(peer))?;
         let age = self.env.now.saturating_since(since);
         Some(u32::try_from(age.as_millis()).unwrap_or(u32::MAX))
@@ -303,7 +302,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ipv6::HEADER_LEN
         };
         if self.sign_path_message(path, &[], &header, &[]) {
-            let unpadded = ip_header_len + udp::HEADER_LEN + self.state.svr.payload_buffer.len();
+            let unpadded = ip_header_len + udp::HEADER_LEN + self.svr.payload_buffer.len();
             let padding = vec![0; usize::from(length).saturating_sub(unpadded)];
             self.send_on_path(path, &[], &header, &padding);
         }
@@ -331,7 +330,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         header: &Header<'_>,
         padding: &[u8],
     ) -> bool {
-        let svr = &mut self.state.svr;
+        let svr = &mut *self.svr;
         svr.payload_buffer.clear();
         svr.payload_buffer.extend(front);
         svr.append_signed_metadata((self.env, path), (*header, &Attributes::default()), padding)

@@ -7,17 +7,19 @@ use svr::waypoint::{WaypointPort, is_virtual};
 use types::{DropReason, FlowKey, Protocol, SvrRole};
 use wire::svr::{ControlType, EMPTY_METADATA, Header, MetadataBlock, PORT, has_cookie};
 
+use super::Peering;
 use super::message::VerifiedMetadata;
 use super::multiplex::{is_multiplexed, prefix_len, session_payload};
 use super::send::EgressAndHeaders;
 use crate::model::plan::Interface;
 use crate::peers::replay::{ReplayGuard, TimestampAndSessionId};
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::SteeringMode;
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
     /// Handles a packet that has metadata, is encrypted, or arrives on waypoints without a session. Returns `None` for
     /// all other packets.
     pub(in crate::pipeline) fn handle_peer_packet(
@@ -30,7 +32,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_virtual(key.dst.ip) {
             return Some(self.handle_multiplexed_packet(interface, packet, key, known));
         }
-        if let Some(hit) = known.filter(|hit| self.peer_session(hit.slot).is_some()) {
+        if let Some(hit) = known.filter(|hit| self.sessions.peer_session(hit.slot).is_some()) {
             return self.handle_peer_session_packet(interface, packet, key, hit);
         }
         let peers = self.peers();
@@ -45,7 +47,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if known.is_some() {
             return None;
         }
-        self.hash_bucket_of_waypoint_port(interface, key)?;
+        self.env.hash_bucket_of_waypoint_port(interface, key)?;
         if let Some(elsewhere) = self.steer_if_nat_mapped(packet, key).transpose() {
             return Some(elsewhere);
         }
@@ -91,8 +93,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         hit: SessionMatch,
     ) -> Option<Result<Outcome, DropReason>> {
-        self.check_arrival_interface(hit, interface).ok()?;
-        if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
+        self.sessions
+            .check_arrival_interface(self.env, hit, interface)
+            .ok()?;
+        if self
+            .sessions
+            .table
+            .get(hit.slot)?
+            .goes_to_peer(hit.direction)
+        {
             return None;
         }
         let (_, payload) = packet.ip.split_l4(packet.frame);
@@ -100,7 +109,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_marked && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, Some(hit.slot)));
         }
-        if self.state.table.get(hit.slot)?.is_encrypted() {
+        if self.sessions.table.get(hit.slot)?.is_encrypted() {
             return Some(self.receive_encrypted(packet, hit, 0..payload.len()));
         }
         if let Err(reason) = self.check_responder_opens_no_connection(packet, hit) {
@@ -123,11 +132,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if self.peers().plan.lost_session_detection == LostSessionDetection::PacketBased {
             self.request_metadata(packet, key, path);
         }
-        if key.protocol == Protocol::TCP || !self.state.svr.reorder_queue.has_capacity() {
+        if key.protocol == Protocol::TCP || !self.svr.reorder_queue.has_capacity() {
             return Err(DropReason::UnknownWaypoint);
         }
-        let input = self.copy_for_queue(packet, key);
-        self.state.svr.reorder_queue.hold(input);
+        let input = self.env.copy_for_queue(packet, key);
+        self.svr.reorder_queue.hold(input);
         Ok(Outcome::Waiting)
     }
 
@@ -144,7 +153,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(None);
         }
         let owner = steering.owner_shard(key, SteeringMode::Outside);
-        self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))
+        self.output
+            .hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))
     }
 
     /// Steers an out-of-band packet: to the first shard if it concerns a path, otherwise to the shard of its waypoint
@@ -169,7 +179,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Some(Err(DropReason::SessionAwaited));
         }
         let owner = steering.owner_shard(key, SteeringMode::Waypoint(port.hash_bucket()));
-        match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key)) {
+        match self
+            .output
+            .hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))
+        {
             Ok(None) => Some(self.receive_session_metadata(interface, packet, key, None)),
             elsewhere => elsewhere.transpose(),
         }
@@ -183,9 +196,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
     ) -> Result<Outcome, DropReason> {
-        let mut plaintext = std::mem::take(&mut self.state.svr.decrypted_attributes_buffer);
+        let mut plaintext = std::mem::take(&mut self.svr.decrypted_attributes_buffer);
         let processed = self.process_metadata((interface, packet), key, matched, &mut plaintext);
-        self.state.svr.decrypted_attributes_buffer = plaintext;
+        self.svr.decrypted_attributes_buffer = plaintext;
         let (step, context) = processed?;
         let outcome = match step {
             MetadataOutcome::Data { hit, data, .. }
@@ -284,9 +297,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Err(DropReason::MetadataStale);
         }
         if is_inventory {
-            let svr = &mut self.state.svr;
-            svr.inventory.receive(&path.plan.peer, data, self.env.now);
-            svr.extend_session_monitoring(self.env.now);
+            let svr = &mut *self.svr;
+            svr.inventory.receive(&path.plan.peer, data, env.now);
+            svr.extend_session_monitoring(env.now);
             return Ok((MetadataOutcome::Done(Outcome::Consumed), None));
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
@@ -343,8 +356,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             else {
                 return Ok(None);
             };
-            let queue = &mut self.state.svr.reorder_queue;
-            queue.release(&metadata.key, &mut self.state.requeued_frames);
+            let queue = &mut self.svr.reorder_queue;
+            queue.release(&metadata.key, &mut self.output.state.requeued_frames);
             slot
         } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
@@ -367,7 +380,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             return Ok(Some(slot));
         }
-        let handshake = self.state.table.handshake_mut(slot);
+        let handshake = self.sessions.table.handshake_mut(slot);
         if !handshake.is_some_and(|it| it.accept_if_newest(metadata.message_timestamp())) {
             // Packets can be reordered or delayed. The data of an outdated one is forwarded, but its metadata is
             // ignored.
@@ -393,7 +406,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Option<Slot> {
         let by_context = || self.find_session_by_original_flow(metadata);
         let slot = matched.or_else(|| by_context().filter(|_| metadata.is_out_of_band()))?;
-        let (_, peering) = self.peer_session(slot)?;
+        let (_, peering) = self.sessions.peer_session(slot)?;
         // The sender of an enable-metadata request may not know the session's UUID or its latest move.
         let is_match = match (event, metadata.attributes.uuid) {
             (Event::EnableMetadata, None) => true,
@@ -431,7 +444,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 .path
                 .increment_counter(PathCounter::ReceivedEnableMetadata);
         } else if event != Event::WaypointsAbandoned {
-            self.state.table.update_replicated_svr_info(slot, |it| {
+            self.sessions.table.update_replicated_svr_info(slot, |it| {
                 it.remote = metadata.peer_session_view(it.end).or(it.remote);
                 if it.end == SvrRole::Responder && metadata.has_session_context() {
                     it.duplicate_path = metadata.packet_duplication_path();

@@ -11,25 +11,27 @@
 use core::ops::Range;
 
 use session::table::{Session, SessionMatch, Slot};
-use session::{SegmentKind, ServiceRouting, Shortage};
+use session::{SegmentKind, ServiceRouting};
 use svr::session_handshake::Event;
 use types::{Direction, DropReason, FlowKey, Protocol, SvrRole};
-use wire::build::{self, FrameParts, rebuild_frame};
-use wire::icmp::{self, ErrorCause};
+use wire::build::{FrameParts, rebuild_frame};
+use wire::icmp::ErrorCause;
 use wire::packet::parse;
-use wire::{Frame, Payload, rewrite};
+use wire::{Frame, Payload, build, icmp, rewrite};
 
+use super::Peering;
 use super::encapsulate::{original_tcp_header, verify_checksum};
 use crate::io::port::Offload;
-use crate::pipeline::ingress::check_source_not_martian;
-use crate::pipeline::session_lookup::classify_tcp_segment;
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::model::martian::check_source_not_martian;
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::{Packet, classify_tcp_segment};
+use crate::pipeline::revalidate::Revalidator;
 use crate::state::outbox::{Outbox, PipelineStage};
 use crate::stats::sessions::Ending;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Relays a peer's packet that has neither metadata nor encryption.
-    pub(in crate::pipeline) fn relay_translated_packet(
+    pub(super) fn relay_translated_packet(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
@@ -91,7 +93,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Passes a packet from the leg `hit` to the other leg. Its frame must have the hosts' addresses again, and is parsed
     /// again. Only the other leg decrements the TTL.
-    pub(in crate::pipeline) fn relay_to_other_leg(
+    pub(super) fn relay_to_other_leg(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
@@ -115,7 +117,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             None => self.open_onward_leg(hit.slot, segment)?,
         };
         if !is_error {
-            self.record_packet(&packet, hit, segment);
+            self.sessions.record_packet(self.env, &packet, hit, segment);
         }
         self.send_on_leg(&mut packet, other)
     }
@@ -126,21 +128,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let table = &self.state.table;
+        let table = &self.sessions.table;
         let is_leg = |hit: &SessionMatch| {
             let session = table.get(hit.slot);
             session.is_some_and(|it| it.is_relayed() && it.goes_to_peer(hit.direction))
         };
         let hit = table.lookup(key).filter(is_leg);
         let hit = hit.ok_or(DropReason::NoRoute)?;
-        if self.is_owned_by_peer(hit) {
+        if self.sessions.is_owned_by_peer(self.env, hit) {
             return Err(DropReason::Standby);
         }
         self.send_on_leg(packet, hit)
     }
 
     /// Sends an ICMP error about a relayed packet of the flow `key` back through the leg that it came from.
-    pub(in crate::pipeline) fn send_icmp_error_through_leg(
+    pub(super) fn send_icmp_error_through_leg(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
@@ -152,7 +154,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let own = ingress.source_for(packet.ip.src).map(|it| it.ip);
         let own = own.filter(|it| check_source_not_martian(*it).is_ok());
         let source = own.unwrap_or(packet.ip.dst);
-        self.may_send_icmp_error(packet).then_some(())?;
+        self.output
+            .errors()
+            .may_send_icmp_error(packet)
+            .then_some(())?;
         let mut frame = Vec::new();
         build::icmp_error(&mut frame, packet.frame, &packet.ip, cause, source).ok()?;
         let Frame::Ip(ip) = parse(&frame).ok()? else {
@@ -168,22 +173,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.send_relayed_packet(&mut error, &key.reversed()).ok()
     }
 
-    /// The other leg of the session in `slot`, if it is relayed and has one.
-    pub(in crate::pipeline) fn other_leg_of(&self, slot: Slot) -> Option<Slot> {
-        let (session, peering) = self.peer_session(slot).filter(|(it, _)| it.is_relayed())?;
-        let key = session.translated_key(peering.end.direction_from_peer());
-        let other = self.state.table.lookup(&key)?.slot;
-        let is_leg = other != slot && self.state.table.get(other)?.is_relayed();
-        is_leg.then_some(other)
-    }
-
     /// Whether the missing leg for the flow `key` may still come from its peer, or from another shard.
     pub(super) fn may_missing_leg_arrive(&self, key: &FlowKey) -> bool {
-        self.env.shared.steering.is_migrating() || self.may_peer_restore_flow(key)
+        self.env.shared.steering.is_migrating() || self.env.may_peer_restore_flow(key)
     }
 
     fn key_between_legs(&self, hit: SessionMatch) -> Result<FlowKey, DropReason> {
-        let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(hit.slot)?;
         Ok(session.translated_key(hit.direction))
     }
 
@@ -206,10 +202,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
         key: &FlowKey,
     ) -> Result<Option<SessionMatch>, DropReason> {
-        let Some(other) = self.lookup_revalidated_session(key) else {
+        let Some(other) =
+            Revalidator::new(self.svr).lookup_revalidated_session(self.sessions, self.output, key)
+        else {
             return Ok(None);
         };
-        let table = &self.state.table;
+        let table = &self.sessions.table;
         let both = table.get(slot).zip(table.get(other.slot));
         let (own, holder) = both.ok_or(DropReason::NoRoute)?;
         if holder.goes_to_peer(other.direction) && self.are_legs_of_one_connection(own, holder) {
@@ -224,7 +222,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !is_outdated {
             return Err(DropReason::WaypointConflict);
         }
-        self.end_session(other.slot, Ending::Replaced);
+        self.sessions
+            .end_session(self.output, other.slot, Ending::Replaced);
         Ok(None)
     }
 
@@ -243,7 +242,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
         segment: Option<SegmentKind>,
     ) -> Result<SessionMatch, DropReason> {
-        let (session, peering) = self.peer_session(slot).ok_or(DropReason::NoRoute)?;
+        let (session, peering) = self
+            .sessions
+            .peer_session(slot)
+            .ok_or(DropReason::NoRoute)?;
         let (context, is_established) = (peering.context, session.is_established());
         if peering.end == SvrRole::Initiator
             || is_established && self.may_missing_leg_arrive(&context)
@@ -252,7 +254,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // What has arrived encrypted leaves encrypted, even if this router's service has no `security`.
         let was_encrypted = session.is_encrypted();
-        self.make_room_for_onward_leg(&context)?;
+        self.sessions
+            .make_room_for_onward_leg(self.output, &context)?;
         // The eviction may have taken the responder leg itself.
         let origin = self.origin_of_relayed_flow(&context);
         let origin = origin.ok_or(DropReason::SessionTableFull)?;
@@ -268,23 +271,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_in_udp = setup.reverse.protocol == Protocol::UDP;
         let is_tcp = context.protocol == Protocol::TCP;
         let first = segment.or(is_tcp.then_some(SegmentKind::Ack));
-        let slot = self.insert_session(setup, &verdict, first)?;
+        let slot = self
+            .sessions
+            .insert_session(self.env, setup, &verdict, first)?;
         // The client may send nothing more until the server has, so the context must be retransmitted.
         if is_established && is_in_udp {
             self.step_handshake(slot, Event::DatagramSessionMoved);
         }
         let direction = Direction::Forward;
         Ok(SessionMatch { slot, direction })
-    }
-
-    /// Evicts a session if the table is full. The responder leg has already passed the limit per host.
-    fn make_room_for_onward_leg(&mut self, context: &FlowKey) -> Result<(), DropReason> {
-        if self.state.table.len() >= self.state.table.max_sessions() {
-            let evicted = self.evict(context, Shortage::TableFull);
-            let evicted = evicted.ok_or(DropReason::SessionTableFull)?;
-            self.state.ended_sessions.push(evicted);
-            self.state.release_nat_of_ended_sessions(self.env);
-        }
-        Ok(())
     }
 }

@@ -5,12 +5,14 @@ use types::{Direction, DropReason, FlowKey};
 use wire::packet::parse;
 use wire::{Frame, build};
 
+use super::Peering;
 use super::message::VerifiedMetadata;
 use crate::model::plan::AddressKind;
-use crate::pipeline::{Outcome, Packet, Pipeline};
+use crate::pipeline::Outcome;
+use crate::pipeline::packet::Packet;
 use crate::state::outbox::Outbox;
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Whether the session `context` in a peer's `metadata` may end at the router, once the policy has allowed it. Only
     /// the encrypted pings of a peer with a key pair may.
     pub(super) fn may_peer_reach_router(
@@ -40,7 +42,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::Malformed);
         }
         build::echo_reply_in_place(packet.frame, &packet.ip)?;
-        self.record_packet(packet, hit, None);
+        self.sessions.record_packet(self.env, packet, hit, None);
         let Frame::Ip(reply) = parse(packet.frame)? else {
             return Err(DropReason::Malformed);
         };

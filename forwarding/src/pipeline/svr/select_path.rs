@@ -9,19 +9,19 @@ use types::peering::WaypointPair;
 use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Protocol, SvrRole, SvrSessionInfo};
 use wire::svr::TcpSeqAck;
 
+use super::Peering;
 use super::carriage::{Carriage, EncryptionReason, is_multiplexed_session};
+use crate::decision::peer_choice::SessionPeers;
+use crate::decision::{CurrentPath, RevalidationResult, ServiceAndEgress};
 use crate::model::plan::Interface;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::classify::SessionSetup;
-use crate::pipeline::decision::{CurrentPath, ServiceAndEgress};
-use crate::pipeline::peer_choice::SessionPeers;
 use crate::pipeline::revalidate::source_nat_address_of;
-use crate::pipeline::{Pipeline, RevalidationResult};
-use crate::state::local::per_shard_limit;
+use crate::pipeline::sessions::open::SessionSetup;
+use crate::pipeline::sessions::per_shard_limit;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
-impl<'a, O: Outbox> Pipeline<'a, O> {
+impl<'a, O: Outbox> Peering<'a, '_, O> {
     /// Selects the path and waypoints of a new session with the flow `key` towards an SVR peer.
     pub(in crate::pipeline) fn setup_peer_session(
         &mut self,
@@ -90,7 +90,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if !self.may_peer_keep_session(slot) {
             return RevalidationResult::Ended;
         }
-        let result = match self.peer_session(slot).map(|(_, peering)| peering.end) {
+        let result = match self
+            .sessions
+            .peer_session(slot)
+            .map(|(_, peering)| peering.end)
+        {
             Some(SvrRole::Initiator) => self.revalidate_as_initiator(slot),
             Some(SvrRole::Responder) => self.revalidate_as_responder(slot),
             None => None,
@@ -130,7 +134,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn revalidate_as_initiator(&mut self, slot: Slot) -> Option<RevalidationResult> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let (context, current_hops) = (peering.context, session.hops());
         let Some(origin) = self.origin_of_session(session) else {
             let waits = session.is_onward_leg() && self.may_missing_leg_arrive(&context.reversed());
@@ -180,7 +184,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             paths.all(|it| it.state.status != Status::Unknown)
         };
         if second != peering.duplicate_path && !is_gone && are_paths_known() {
-            let table = &mut self.state.table;
+            let table = &mut self.sessions.table;
             table.update_replicated_svr_info(slot, |it| it.duplicate_path = second);
             self.send_session_context(slot, present);
         }
@@ -215,7 +219,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn revalidate_as_responder(&mut self, slot: Slot) -> Option<RevalidationResult> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let (context, current_hops) = (peering.context, session.hops());
         let from = PolicyIngress {
             interface: session.ingress_interface(Direction::Forward),
@@ -262,7 +266,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (to, preference): (&PathSnapshot, &PathPreference),
         reverse: Hop,
     ) -> Option<()> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let context = peering.context;
         let carriage = self.carriage_on_path(to, &context, self.encryption_reason(session))?;
         let transport = transport_between_waypoints(&context, carriage);
@@ -270,7 +274,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let is_gone = present.is_none_or(|it| it.state.status == Status::Down);
         let (view, forward) = self.allocate_waypoints(to, &context, carriage).ok()?;
         let second = self.choose_duplicate_path(preference, &context, to);
-        let table = &mut self.state.table;
+        let table = &mut self.sessions.table;
         // This selects the protocol of the new waypoints, which are known to be free.
         table
             .update_replicated_svr_info(slot, |it| it.encrypted = carriage != Carriage::Translated);
@@ -335,10 +339,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Whether this shard has initiated fewer sessions on `path` than its share of the `max-way-points` limit.
     fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
         let ends = (path.plan.local_ip, path.state.peer_endpoint.ip);
-        let (table, multiplexed) = (&self.state.table, virtual_waypoints(path.stable_id(), 0, 0));
+        let (table, multiplexed) = (
+            &self.sessions.table,
+            virtual_waypoints(path.stable_id(), 0, 0),
+        );
         let taken = table.initiated_svr_session_count(ends)
             + table.initiated_svr_session_count((multiplexed.own.ip, multiplexed.peer.ip));
-        taken < per_shard_limit(path.plan.max_sessions, self.state.shard_count)
+        taken < per_shard_limit(path.plan.max_sessions, self.sessions.shard_count)
     }
 
     /// Allocates a free pair of waypoint ports on `path`, and finds the next hop. Checking this shard's table suffices,
@@ -360,8 +367,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 peer: Endpoint::new(path.state.peer_endpoint.ip, waypoint_port.get()),
             },
         };
-        let (table, steering) = (&self.state.table, &self.env.shared.steering);
-        let port = self.state.svr.initiator_ports.allocate(|port| {
+        let (table, steering) = (&self.sessions.table, &self.env.shared.steering);
+        let port = self.svr.initiator_ports.allocate(|port| {
             let key = view(port).inbound_key(transport);
             table.lookup(&key).is_none() && steering.inside_endpoint_of(&key).is_none()
         });

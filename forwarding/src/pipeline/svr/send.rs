@@ -13,12 +13,11 @@ use wire::svr::multiplex::MultiplexedPorts;
 use wire::svr::{Attributes, ControlType, Header, TcpSeqAck};
 use wire::{IpPacket, Payload};
 
-use super::GLOBAL_TENANT;
 use super::carriage::EncryptionReason;
-use crate::io::port::Offload;
+use super::{GLOBAL_TENANT, Peering};
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::{Packet, Pipeline};
+use crate::pipeline::packet::Packet;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::svr::SvrState;
@@ -111,7 +110,7 @@ impl SvrState {
     }
 }
 
-impl<O: Outbox> Pipeline<'_, O> {
+impl<O: Outbox> Peering<'_, '_, O> {
     /// Fills the payload buffer with signed SVR metadata of the kind `message` about a session, followed by `data`.
     /// `header` has the per-packet fields.
     pub(super) fn build_payload(
@@ -121,7 +120,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         mut header: Header<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
-        let session = self.state.table.get(slot).ok_or(DropReason::NoRoute)?;
+        let session = self.sessions.matched(slot)?;
         let peering = &session.svr_state().ok_or(DropReason::NoRoute)?.peering;
         let view = session.svr_waypoints(peering.end);
         header.responder_port = Some(view.responder_port(peering.end));
@@ -178,7 +177,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 ) = (None, None);
             }
         }
-        let svr = &mut self.state.svr;
+        let svr = &mut *self.svr;
         svr.payload_buffer.clear();
         svr.append_signed_metadata((self.env, path), (header, &attributes), data)
     }
@@ -206,10 +205,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Sends the payload buffer, which holds signed SVR metadata, in a new frame. Returns whether the frame could be
     /// built.
     pub(super) fn send_signed_metadata(&mut self, route: &EgressAndHeaders) -> bool {
-        let payload = std::mem::take(&mut self.state.svr.payload_buffer);
+        let payload = std::mem::take(&mut self.svr.payload_buffer);
         let segment = TcpHeaderSource::Generated(route.tcp_numbers);
         let sent = self.transmit_to_peer(route, SIGNED_METADATA_TTL, segment, &payload);
-        self.state.svr.payload_buffer = payload;
+        self.svr.payload_buffer = payload;
         sent.is_ok()
     }
 
@@ -223,23 +222,20 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<(), DropReason> {
         let mut frame = route.frame_parts(ttl, segment, data);
         let path = is_virtual(route.key.dst.ip).then(|| self.multiplexed_path(route.key.dst.ip));
-        let state = &mut *self.state;
         if let Some(path) = path {
             let ports = MultiplexedPorts {
                 source: route.key.src.port,
                 destination: route.key.dst.port,
             };
-            let datagram = &mut state.svr.multiplexed_datagram_buffer;
+            let datagram = &mut self.svr.multiplexed_datagram_buffer;
             datagram.clear();
             datagram.extend(ports.to_prefix());
             datagram.extend_from_slice(data);
             frame.key = path.ok_or(DropReason::PeerDown)?.control_flow_key();
             frame.data = datagram;
         }
-        rebuild_frame(&mut state.frame_buffer, &frame).ok_or(DropReason::Malformed)?;
-        let (topology, frame) = (&self.env.topology, &state.frame_buffer);
-        self.shaping
-            .transmit(topology, self.out, route.egress, frame, Offload::None);
+        rebuild_frame(self.output.frame_buffer, &frame).ok_or(DropReason::Malformed)?;
+        self.output.transmit_built_frame(route.egress);
         Ok(())
     }
 
@@ -257,7 +253,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
         tcp_numbers: TcpSeqAck,
     ) -> Option<EgressAndHeaders> {
-        let (session, peering) = self.peer_session(slot)?;
+        let (session, peering) = self.sessions.peer_session(slot)?;
         let direction = peering.end.direction_to_peer();
         let (hop, key) = (session.hop(direction), session.translated_key(direction));
         let mut route = self.resolve_route(hop, key)?;
@@ -270,7 +266,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn resolve_route(&mut self, hop: Hop, key: FlowKey) -> Option<EgressAndHeaders> {
         let egress = self.env.topology.by_giid(hop.interface)?;
         let Some(known) = self.env.neighbors.get(&hop.into()) else {
-            self.request_neighbor_resolution(hop.into());
+            self.output
+                .neighbors()
+                .request_neighbor_resolution(hop.into());
             return None;
         };
         let mac = egress.source_mac_for_forwarding(hop.neighbor);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ahash::HashMap;
-use forwarding::decision::ServiceAndEgress;
+use forwarding::decision::{FlowClass, FlowMatcher, ServiceAndEgress};
 use session::ServiceRouting;
 use session::policy::{
     Classification, RangeSet, Service, ServiceAccessList, ServiceMatch, SourceNatAddress,
@@ -190,16 +190,21 @@ impl PolicyAnalyzer {
 }
 
 impl<'a> ReachabilityBuilder<'a, '_> {
-    /// Routes flows as the pipeline does: a tunnel takes them first, then a redirect, a NAT rule or a service.
+    /// Routes flows as the pipeline does: each stage gets those that no earlier one has taken.
     fn route_all_flows(&mut self) -> Vec<Region> {
         let (mut all, mut taken) = (BTreeMap::<_, Vec<_>>::new(), Node::NO_FLOWS);
-        let stages: [fn(&mut Self); 4] = [
-            Self::add_tunnel_flows,
-            Self::add_redirected_flows,
-            Self::add_translated_flows,
-            Self::add_service_flows,
-        ];
-        for (number, stage) in stages.into_iter().enumerate() {
+        let stages = FlowMatcher::ORDER
+            .map(|matcher| -> &[fn(&mut Self)] {
+                match matcher {
+                    FlowMatcher::Tunnel => &[Self::add_tunnel_flows],
+                    FlowMatcher::NatRules => {
+                        &[Self::add_redirected_flows, Self::add_translated_flows]
+                    }
+                    FlowMatcher::Destination => &[Self::add_service_flows],
+                }
+            })
+            .concat();
+        for (number, stage) in stages.iter().enumerate() {
             stage(self);
             let mut added = vec![taken];
             for (outcome, parts) in std::mem::take(&mut self.regions) {
@@ -247,7 +252,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
     }
 
     fn add_destination(&mut self, destination: &EquivalentDestinations<'a>) {
-        let (address, policy) = (destination.sample_address, self.input.decider().policy());
+        let (address, decider) = (destination.sample_address, self.input.decider());
         let own = self.input.topology.own_address(address);
         let positions = self.diagrams.addresses.positions(&destination.addresses);
         let flows_to = |diagrams: &mut DecisionDiagrams, transports: &RangeSet| {
@@ -261,7 +266,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 address,
                 lowest_value(transports).unwrap_or_default(),
             );
-            if own.is_some() && !policy.matches_port_forward(&key) {
+            if matches!(decider.classify_destination(&key), FlowClass::Router(_)) {
                 local.extend_from_slice(transports.ranges());
                 continue;
             }
