@@ -24,6 +24,7 @@ use crate::state::outbox::Outbox;
 
 impl Sessions {
     /// Whether the session belongs to a redundancy group that this node does not forward for.
+    #[inline]
     pub(super) fn is_owned_by_peer(&self, env: &BatchEnv, hit: SessionMatch) -> bool {
         let session = self.table.get(hit.slot);
         session.is_some_and(|session| !env.roles[session.id().group()].is_forwarding())
@@ -57,6 +58,7 @@ impl Sessions {
 
 impl BatchEnv {
     /// Whether a new session for `key` would belong to a redundancy group that this node does not forward for.
+    #[inline]
     pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
         let roles = &self.roles;
         let is_elsewhere = |group: GroupId| !roles[group].is_forwarding();
@@ -65,6 +67,7 @@ impl BatchEnv {
     }
 
     /// Whether the packet was received by the other node and relayed over the fabric.
+    #[inline]
     pub(super) fn was_relayed_by_peer_node(
         &self,
         interface: &Interface,

@@ -145,6 +145,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 impl BatchEnv {
     /// Refuses martian addresses, and a source that is one of the router's own.
+    #[inline]
     fn check_first_packet_source(
         &self,
         packet: &Packet<'_>,

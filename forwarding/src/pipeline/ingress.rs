@@ -11,6 +11,7 @@ use crate::state::env::BatchEnv;
 impl BatchEnv {
     /// Refuses frames for other stations, and on standby those for the virtual router (RFC 9568
     /// §6.4.2: a Backup discards packets to the virtual router MAC).
+    #[inline]
     pub(super) fn check_ingress(
         &self,
         interface: &Interface,

@@ -10,6 +10,7 @@ use crate::state::steering::SteeringMode;
 impl BatchEnv {
     /// Classifies a packet on `interface` as inside, outside, waypoint or aliased, which determines how its shard is
     /// derived from `key`.
+    #[inline]
     pub(super) fn steering_mode_for(&self, interface: &Interface, key: &FlowKey) -> SteeringMode {
         if let Some(bucket) = self.shared.steering.bucket_of_translated_flow(key) {
             return SteeringMode::Aliased(bucket);
@@ -22,6 +23,7 @@ impl BatchEnv {
     }
 
     /// The hash bucket encoded in a packet's waypoint port, if the packet is to be treated as SVR traffic.
+    #[inline]
     pub(super) fn hash_bucket_of_waypoint_port(
         &self,
         interface: &Interface,

@@ -85,12 +85,14 @@ impl PolicyHits {
         self.global_tenant.add(other.global_tenant);
     }
 
+    #[inline]
     fn add_rule_hits(&mut self, id: u64, hits: u64) {
         if self.rules.len() < MAX_HIT_COUNTERS || self.rules.contains_key(&id) {
             *self.rules.entry(id).or_default() += hits;
         }
     }
 
+    #[inline]
     fn add_tenant_hits(&mut self, name: &Name, hits: TenantHits) {
         if let Some(known) = self.tenants.get_mut(name) {
             known.add(hits);

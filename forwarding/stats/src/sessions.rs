@@ -188,6 +188,7 @@ impl SessionStats {
         }
     }
 
+    #[inline]
     fn setup_histogram(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
         let both = self.setup_times.get(transport as usize)?;
         both.get(usize::from(is_opened))

@@ -92,6 +92,7 @@ impl Sessions {
     }
 
     /// Updates the TCP state, idle timer and traffic counters of the session of `packet`.
+    #[inline]
     pub(super) fn record_packet(
         &mut self,
         env: &BatchEnv,
@@ -103,6 +104,7 @@ impl Sessions {
         let _progress = self.table.record_packets(hit, segment, volume, now);
     }
 
+    #[inline]
     pub(super) fn is_local_service_session(&self, env: &BatchEnv, hit: SessionMatch) -> bool {
         let session = self.table.get(hit.slot);
         session.is_some_and(|it| is_opened_by_router(it) || is_redirected(&env.topology, it))
@@ -145,6 +147,7 @@ impl Sessions {
 
     /// Refuses a session's packet that arrives on an unexpected interface, unless it passes the reverse path check
     /// there.
+    #[inline]
     pub(super) fn check_arrival_interface(
         &self,
         env: &BatchEnv,
@@ -163,6 +166,7 @@ impl Sessions {
         env.decider().relaxed_rpf_hop(interface, &key).map(drop)
     }
 
+    #[inline]
     pub(super) fn peer_session(&self, slot: Slot) -> Option<(&Session, &SvrSessionInfo)> {
         let session = self.table.get(slot)?;
         Some((session, &session.svr_state()?.peering))

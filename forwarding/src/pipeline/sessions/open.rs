@@ -93,6 +93,7 @@ impl Sessions {
     }
 
     /// Records the outcome of a session setup. The worker measures its duration at the end of the loop iteration.
+    #[inline]
     pub(in crate::pipeline) fn record_session_setup_outcome(
         &mut self,
         env: &BatchEnv,
