@@ -132,7 +132,7 @@ impl<'a> ForwardingDecider<'a> {
         })
     }
 
-    /// Every result that [`ForwardingDecider::choose_between_peer_and_local`] can have, depending on failures.
+    /// Every result that `choose_between_peer_and_local` can have, depending on failures.
     pub fn possible_routings(
         self,
         selection: Classification<'a>,

@@ -32,7 +32,7 @@ impl<'a> ForwardingDecider<'a> {
         }
     }
 
-    /// Every path that [`ForwardingDecider::choose_egress`] can choose, depending on load sharing and on failures.
+    /// Every path that `choose_egress` can choose, depending on load sharing and on failures.
     pub fn all_possible_egresses(
         self,
         selection: Classification<'a>,
