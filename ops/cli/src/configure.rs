@@ -12,7 +12,7 @@ use proto::ops::{
     ConfirmConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest,
 };
 use serde_json::{Value, json};
-use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
+use types::MAX_CONFIGURATION_BYTES;
 
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
@@ -106,8 +106,7 @@ pub(crate) async fn preview_access_changes(
     mut request: PreviewConfigRequest,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
-    let to_store = |it| config::text_for_cluster_version(it, ClusterVersion::NEWEST_SUPPORTED);
-    request.text = request.text.map(to_store);
+    request.text = request.text.map(config::shrink_to_fit);
     let client = Client::from_options(options).await?;
     let reply = client.call(request).await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
@@ -216,7 +215,7 @@ pub(crate) async fn send_commit(
     mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
-    request.text = config::text_for_cluster_version(request.text, ClusterVersion::NEWEST_SUPPORTED);
+    request.text = config::shrink_to_fit(request.text);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
         return Err(Failure::command(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",

@@ -56,8 +56,7 @@ pub(crate) fn read_configuration(file: &Path) -> Result<String, Failure> {
             file.display()
         ))
     };
-    let tree = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| cannot(error.to_string()))?;
+    let tree = serde_json::from_str(&text).map_err(|error| cannot(error.to_string()))?;
     config::json::json_to_config_text(&tree).map_err(|error| cannot(error.to_string()))
 }
 

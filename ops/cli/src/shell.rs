@@ -205,7 +205,7 @@ impl Shell {
         echo: bool,
     ) -> Result<u8, Failure> {
         for line in lines {
-            let line = line?.trim_start_matches('\u{feff}').to_owned();
+            let line = config::text_file::decode(&line?).into_owned();
             if echo {
                 let shown = if config::secrets::may_contain_secret(&line) {
                     "(line hidden: it may contain a secret)"

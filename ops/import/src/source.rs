@@ -44,7 +44,7 @@ pub(crate) fn normalize_text(text: &str) -> Result<String, ImportError> {
     if text.len() > MAX_BYTES {
         return Err(ImportError::TooLarge("4 MiB"));
     }
-    let text = text.trim_start_matches('\u{feff}');
+    let text = config::text_file::decode(text);
     // In a file with LF, a lone CR is a character of its line, so that it cannot end a comment.
     Ok(text.replace(
         if text.trim_end().contains('\n') {

@@ -10,7 +10,7 @@ mod entries;
 use core::hash::{Hash, Hasher};
 use std::collections::HashSet;
 
-use crate::problem::Position;
+use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Leaf};
 use crate::text::excerpt;
 use entries::BranchBlocks;
@@ -21,15 +21,26 @@ pub(crate) use comments::{Anchor, Comment, Comments};
 const MAX_LINEAR_SEARCH_LEN: usize = 8;
 
 /// A parsed configuration that has not been validated.
-#[derive(Clone, Debug, Eq, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Candidate {
     pub(crate) config: Block,
+    /// A warning for each line that the parser skipped because its setting no longer exists.
+    pub(crate) removed_settings: Vec<Problem>,
 }
+
+impl PartialEq for Candidate {
+    fn eq(&self, other: &Self) -> bool {
+        self.config == other.config
+    }
+}
+
+impl Eq for Candidate {}
 
 impl Default for Candidate {
     fn default() -> Self {
         Self {
             config: Block::new(&CONFIG, Vec::new(), None, String::new()),
+            removed_settings: Vec::new(),
         }
     }
 }

@@ -20,37 +20,15 @@ impl Candidate {
     }
 }
 
-/// Returns the configuration text to store in a cluster at `version`. That is `text` itself, unless it is too long or
-/// has spellings that an older member cannot read; then it is rendered again.
-pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String {
-    let fits = text.len() <= types::MAX_CONFIGURATION_BYTES;
-    let has_respelled_mac = || {
-        let mut words = text.split(|it: char| it.is_whitespace() || it == '"');
-        words.any(|it| crate::spelling::mac_with_colons(it).is_some())
-    };
-    let reads_all_spellings =
-        version >= ClusterVersion::V17 || version == ClusterVersion::V16 && !has_respelled_mac();
-    if fits && reads_all_spellings {
-        return text;
-    }
-    let (candidate, findings, is_respelled) = crate::grammar::parse_and_detect_alt_spellings(&text);
-    if findings.has_error() || fits && !is_respelled {
-        text
-    } else {
-        crate::render(&candidate)
-    }
-}
-
 fn find_newer_setting(block: &Block, version: ClusterVersion) -> Option<(String, ClusterVersion)> {
-    if block.branch.min_cluster_version > version {
-        return Some((block.path.clone(), block.branch.min_cluster_version));
+    let if_newer = |required: Option<ClusterVersion>| required.filter(|it| *it > version);
+    if let Some(required) = if_newer(block.branch.min_cluster_version) {
+        return Some((block.path.clone(), required));
     }
-    let mut leaves = block.branch.leaves();
-    if let Some(leaf) = leaves.find(|leaf| leaf.min_cluster_version > version && block.has(leaf)) {
-        return Some((
-            format!("{} {}", block.path, leaf.name),
-            leaf.min_cluster_version,
-        ));
+    for leaf in block.branch.leaves() {
+        if let Some(required) = if_newer(leaf.min_cluster_version).filter(|_| block.has(leaf)) {
+            return Some((format!("{} {}", block.path, leaf.name), required));
+        }
     }
     let mut children = block.children();
     children.find_map(|inner| find_newer_setting(inner, version))
@@ -59,57 +37,35 @@ fn find_newer_setting(block: &Block, version: ClusterVersion) -> Option<(String,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::schema::{self, Branch, Item, Leaf};
-
-    static V15_LEAF: Leaf = Leaf {
-        name: "knob",
-        min_cluster_version: ClusterVersion(15),
-        ..schema::metrics::DESCRIPTION
-    };
-    static V14_BRANCH: Branch = Branch {
-        name: "feature",
-        keys: &[],
-        items: &[Item::Leaf(&V15_LEAF)],
-        min_cluster_version: ClusterVersion::V14,
-        help: "",
-    };
 
     #[test]
     fn setting_requires_its_cluster_version_only_if_it_is_used() {
-        let mut candidate = crate::parse(include_str!("../examples/site.conf")).unwrap();
-        assert_eq!(
-            candidate.first_setting_newer_than(ClusterVersion::V13),
-            None
-        );
-        candidate.config.child_or_insert(&V14_BRANCH, &[], None);
-        assert_eq!(
-            candidate.first_setting_newer_than(ClusterVersion::V13),
-            Some(("feature".to_owned(), V14_BRANCH.min_cluster_version))
-        );
-        assert_eq!(
-            candidate.first_setting_newer_than(ClusterVersion::V14),
-            None
-        );
-        candidate
-            .config
-            .child_or_insert(&V14_BRANCH, &[], None)
-            .add_value(&V15_LEAF, "on".into());
-        assert_eq!(
-            candidate.first_setting_newer_than(ClusterVersion::V14),
-            Some(("feature knob".to_owned(), V15_LEAF.min_cluster_version))
-        );
+        let newer = |line: &str, version| {
+            let text = format!("{}{line}\n", include_str!("../examples/site.conf"));
+            crate::parse(&text)
+                .unwrap()
+                .first_setting_newer_than(version)
+        };
+        assert_eq!(newer("", ClusterVersion::V17), None);
+        for (setting, rest) in [
+            ("authority host printer", "mac-address 02:00:00:00:00:2a"),
+            ("authority service internet peer-encryption", "false"),
+        ] {
+            let line = format!("config {setting} {rest}");
+            let expected = (setting.to_owned(), ClusterVersion::V18);
+            assert_eq!(newer(&line, ClusterVersion::V17), Some(expected));
+            assert_eq!(newer(&line, ClusterVersion::V18), None);
+        }
     }
 
     #[test]
-    fn mac_addresses_take_other_notations_and_are_stored_with_colons_for_older_members() {
+    fn mac_addresses_take_other_notations() {
         let with = |mac: &str| {
             let setting =
                 "config authority router pair node a device-interface wan shared-phys-address";
             format!("{}{setting} {mac}\n", include_str!("../examples/pair.conf"))
         };
         let standard = with("02:00:00:00:00:2a");
-        let stored = |text| text_for_cluster_version(text, ClusterVersion::V16);
-        assert_eq!(stored(standard.clone()), standard);
         for mac in [
             "02-00-00-00-00-2A",
             "\"0200.0000.002a\"",
@@ -120,7 +76,6 @@ mod tests {
                 crate::parse(&with(mac)).unwrap(),
                 crate::parse(&standard).unwrap()
             );
-            assert!(stored(with(mac)).contains("02:00:00:00:00:2a"), "{mac}");
         }
         assert!(crate::check(&standard).is_ok());
         for mac in [

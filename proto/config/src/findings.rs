@@ -14,7 +14,7 @@ pub(crate) struct Findings {
     is_lenient: bool,
     copies: DuplicateFilter,
     /// The configuration path of the newest feature in use, and the cluster version that it needs. Only validation
-    /// rules set this, for requirements that the `since` field of a schema item cannot express.
+    /// rules set this, for requirements that the `min_cluster_version` of a schema item cannot express.
     required_version: Option<(String, ClusterVersion)>,
 }
 

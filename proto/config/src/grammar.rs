@@ -18,6 +18,14 @@ mod render;
 
 pub use lexer::split_tokens;
 pub use parser::parse;
-pub(crate) use parser::{parse_and_detect_alt_spellings, parse_lenient};
+pub(crate) use parser::parse_lenient;
 pub(crate) use render::render_block;
 pub use render::{quote, render};
+
+/// Returns `text`, or renders it again without its redundant words if it exceeds the size limit.
+pub fn shrink_to_fit(text: String) -> String {
+    if text.len() <= types::MAX_CONFIGURATION_BYTES {
+        return text;
+    }
+    parse(&text).map_or(text, |candidate| render(&candidate))
+}

@@ -158,7 +158,7 @@ impl Invitation {
         if text.len() > MAX_TOKEN_BYTES {
             return Err(TokenError::TooLong);
         }
-        let text = crate::text::strip_bom(text).replace(char::is_whitespace, "");
+        let text = crate::text_file::decode(text).replace(char::is_whitespace, "");
         let text = text.to_ascii_lowercase();
         let mut rest = text
             .strip_prefix(TOKEN_PREFIX)

@@ -19,6 +19,7 @@ pub mod json;
 pub mod key_pair;
 mod keyword;
 pub mod problem;
+mod removed;
 pub mod schema;
 pub mod secrets;
 mod spelling;
@@ -30,8 +31,7 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
-pub use compatibility::text_for_cluster_version;
-pub use grammar::{parse, quote, render, split_tokens};
+pub use grammar::{parse, quote, render, shrink_to_fit, split_tokens};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::closest_match;
 pub use valid::Valid;

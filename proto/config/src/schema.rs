@@ -87,8 +87,8 @@ pub struct Branch {
     pub keys: &'static [&'static Leaf],
     /// The child items, in display order.
     pub items: &'static [Item],
-    /// The minimum cluster version for committing a configuration that uses this branch.
-    pub min_cluster_version: ClusterVersion,
+    /// The cluster version that introduced this branch; `None` if every supported version has it.
+    pub min_cluster_version: Option<ClusterVersion>,
     /// One-line help text.
     pub help: &'static str,
 }
@@ -108,13 +108,13 @@ impl Branch {
             name,
             keys,
             items,
-            min_cluster_version: ClusterVersion::V13,
+            min_cluster_version: None,
             help,
         }
     }
 
     const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
-        self.min_cluster_version = version;
+        self.min_cluster_version = Some(version);
         self
     }
 
@@ -157,8 +157,8 @@ pub struct Leaf {
     pub unit: &'static str,
     /// What changing this leaf can disrupt on a running node.
     pub change_impact: ChangeImpact,
-    /// The minimum cluster version for committing a configuration that uses this leaf.
-    pub min_cluster_version: ClusterVersion,
+    /// The cluster version that introduced this leaf; `None` if every supported version has it.
+    pub min_cluster_version: Option<ClusterVersion>,
     /// One-line help text.
     pub help: &'static str,
 }
@@ -172,7 +172,7 @@ impl Leaf {
             cardinality: Presence::Optional,
             unit: "",
             change_impact: ChangeImpact::None,
-            min_cluster_version: ClusterVersion::V13,
+            min_cluster_version: None,
             help,
         }
     }
@@ -190,16 +190,6 @@ impl Leaf {
     /// Creates an optional leaf whose change can cause a failover.
     const fn new_causing_failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
         Self::new(name, kind, help).change_impact(ChangeImpact::Failover)
-    }
-
-    /// Like [`Leaf::new`], for a leaf that needs cluster version 16.
-    const fn v16(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).min_cluster_version(ClusterVersion::V16)
-    }
-
-    /// Like [`Leaf::new_affecting_sessions`], for a leaf that needs cluster version 16.
-    const fn v16_affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::v16(name, kind, help).change_impact(ChangeImpact::Flow)
     }
 
     const fn required(mut self) -> Self {
@@ -229,7 +219,7 @@ impl Leaf {
     }
 
     const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
-        self.min_cluster_version = version;
+        self.min_cluster_version = Some(version);
         self
     }
 
@@ -308,7 +298,7 @@ impl fmt::Display for ChangeImpact {
 }
 
 /// A comment on a list entry. Unlike a `#` comment, it is a setting, which forms and JSON have too.
-pub static DESCRIPTION: Leaf = Leaf::v16(
+pub static DESCRIPTION: Leaf = Leaf::new(
     "description",
     Kind::Text,
     "A comment that 'show config' prints.",

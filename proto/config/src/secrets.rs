@@ -11,7 +11,7 @@ use crate::candidate::{Block, Candidate, LocatedText};
 use crate::edit::Path;
 use crate::grammar::{parse_lenient, quote, split_tokens};
 use crate::schema::{Item, Kind, Leaf};
-use crate::text::strip_bom;
+use crate::text_file::decode;
 
 pub use url::mask_url;
 pub(crate) use url::{is_masked_url, mask_if_url, name_source_of_masked_url};
@@ -213,7 +213,7 @@ fn replace_secret_masks(
 /// A URL keeps its quotes and its comment.
 fn replace_last_token_of_lines(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
-    for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
+    for (number, line) in (1..).zip(decode(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split_tokens(line).ok()?.pop()?))) {
             Some((value, (old, _))) if old.contains("://") && line.contains(&old) => {
                 let is_quoted = line.contains(&format!("\"{old}\""));

@@ -127,7 +127,7 @@ impl Leaf {
 }
 
 /// The standard spelling of a MAC address that is written with hyphens or dots.
-pub(crate) fn mac_with_colons(text: &str) -> Option<String> {
+fn mac_with_colons(text: &str) -> Option<String> {
     let mac = text.parse::<types::MacAddr>().ok()?;
     (!text.contains(':')).then(|| mac.to_string())
 }

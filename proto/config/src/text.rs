@@ -22,11 +22,6 @@ pub(crate) fn excerpt(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Removes the byte order mark that some editors write at the start of a file.
-pub(crate) fn strip_bom(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
-}
-
 /// Finds the word in `known` that is closest to the misspelt `typed`, if any is close enough.
 pub fn closest_match<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // No keyword or name is this long, and the comparison takes quadratic time.

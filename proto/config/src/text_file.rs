@@ -1,8 +1,9 @@
 //! Reads text with a size limit, so that a device or a wrong file cannot exhaust memory.
 
+use std::borrow::Cow;
 use std::io::{self, Read};
 
-use crate::text::strip_bom;
+use encoding_rs::UTF_8;
 
 /// Maximum size of `node.toml`, in bytes; ten times the largest meaningful file.
 pub const MAX_BOOTSTRAP_BYTES: usize = 64 << 10;
@@ -29,7 +30,7 @@ pub enum ReadError {
     Failed(#[from] io::Error),
 }
 
-/// Reads all of `from` as text. Fails after reading one byte more than `limit`.
+/// Reads all of `from` as UTF-8, or in the encoding of its byte order mark. Fails after reading one byte more than `limit`.
 pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     let mut bytes = Vec::new();
     let reading = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
@@ -37,28 +38,20 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     if bytes.len() > limit {
         return Err(ReadError::TooLong { limit });
     }
-    if let Some(text) = decode_utf16(&bytes) {
-        return Ok(text);
+    let (text, _, is_malformed) = UTF_8.decode(&bytes);
+    if is_malformed {
+        let valid = text
+            .chars()
+            .take_while(|it| *it != char::REPLACEMENT_CHARACTER);
+        return Err(ReadError::NotText(
+            1 + valid.filter(|it| *it == '\n').count(),
+        ));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let (valid, _) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
-        ReadError::NotText(valid.split(|it| *it == b'\n').count())
-    })
+    Ok(text.into_owned())
 }
 
-/// Decodes UTF-16 text that starts with a byte order mark. Redirecting a command's output to a file on Windows can
-/// produce this encoding.
-fn decode_utf16(bytes: &[u8]) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks::<2>() else {
-        return None;
-    };
-    let decode = match pairs.first()? {
-        [0xff, 0xfe] => u16::from_le_bytes,
-        [0xfe, 0xff] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let text: String = char::decode_utf16(pairs.iter().copied().map(decode))
-        .collect::<Result<_, _>>()
-        .ok()?;
-    Some(strip_bom(&text).to_owned())
+/// Decodes text that [`read_text`] has not read, such as a request, a stored configuration or one line of a stream. A
+/// byte order mark selects the encoding and is removed. Malformed bytes become U+FFFD.
+pub fn decode(bytes: &(impl AsRef<[u8]> + ?Sized)) -> Cow<'_, str> {
+    UTF_8.decode(bytes.as_ref()).0
 }

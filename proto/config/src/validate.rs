@@ -111,6 +111,9 @@ impl Candidate {
     }
 
     fn validate_with_findings(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
+        for warning in &self.removed_settings {
+            findings.add_warning(warning.clone());
+        }
         let config = expand::with_derived_settings(&self.config, &mut findings);
         wellformed::check_well_formed(&config, &mut |problem| findings.error(problem));
         let Some(authority) = config.block(&AUTHORITY) else {

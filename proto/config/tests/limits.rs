@@ -179,5 +179,13 @@ fn read_text_enforces_the_size_limit_and_checks_the_encoding() {
         read_text(&b"\n# Z\xfcrich"[..], 10),
         Err(ReadError::NotText(2))
     ));
-    assert_eq!(read_text(&b"\xff\xfeZ\0\xfc\0"[..], 10).unwrap(), "Zü");
+    for saved in [
+        &b"\xff\xfeZ\0\xfc\0"[..],
+        b"\xfe\xff\0Z\0\xfc",
+        b"\xef\xbb\xbfZ\xc3\xbc",
+    ] {
+        assert_eq!(read_text(saved, 10).unwrap(), "Zü");
+    }
+    let cut_utf16 = read_text(&b"\xff\xfe\n\0Z"[..], 10);
+    assert!(matches!(cut_utf16, Err(ReadError::NotText(2))));
 }

@@ -8,9 +8,9 @@ use std::fmt::Write as _;
 use config::edit::Edit;
 use config::schema::{Item, walk};
 use config::secrets::{mask_secrets, unmask_secrets};
-use config::{Candidate, parse, render, text_for_cluster_version};
+use config::{Candidate, parse, render, shrink_to_fit};
 use proptest::prelude::*;
-use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
+use types::MAX_CONFIGURATION_BYTES;
 
 const SITE_CONF: &str = include_str!("../examples/site.conf");
 
@@ -60,18 +60,7 @@ fn alternative_spellings_parse_like_the_standard_ones() {
         let expected = parse(&standard).unwrap();
         assert_eq!(parse(&typed).unwrap(), expected, "{typed}");
         assert_eq!(candidate_from_edit(&typed), expected, "{typed}");
-        assert_eq!(
-            text_for_cluster_version(typed.clone(), ClusterVersion::V16),
-            typed
-        );
-        assert_eq!(
-            text_for_cluster_version(typed, ClusterVersion::V13),
-            render(&expected)
-        );
-        assert_eq!(
-            text_for_cluster_version(standard.clone(), ClusterVersion::V13),
-            standard
-        );
+        assert_eq!(shrink_to_fit(typed.clone()), typed);
     }
 }
 

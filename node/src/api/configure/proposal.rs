@@ -93,7 +93,7 @@ impl CommitProposal {
         Ok(Self {
             commit,
             base_revision,
-            config_text: config::text_for_cluster_version(text, known.cluster_version()),
+            config_text: config::shrink_to_fit(text),
             committed_state: committed,
             kept_credentials,
             cache,

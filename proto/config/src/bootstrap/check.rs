@@ -13,7 +13,8 @@ use super::{
 };
 use crate::problem::Problem;
 use crate::schema::InvalidValue;
-use crate::text::{excerpt, strip_bom};
+use crate::text::excerpt;
+use crate::text_file::decode;
 
 /// The maximum length of a Unix socket path: `sun_path` without its terminating NUL.
 const MAX_SOCKET_PATH_BYTES: usize = 107;
@@ -32,7 +33,7 @@ const OPTIONAL_PATH_KEYS: [&str; 5] = [
 
 /// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::resolve_paths`] resolves them.
 pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
-    let text = strip_bom(text);
+    let text = &*decode(text);
     let mut file = SourceFile::new(text);
     let (document, errors) = DeTable::parse_recoverable(text);
     for error in &errors {

@@ -122,7 +122,10 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
     let mut conflicts = merger.conflicts;
     conflicts.sort_by(|one, other| one.path.cmp(&other.path));
     Merged {
-        candidate: Candidate { config },
+        candidate: Candidate {
+            config,
+            removed_settings: Vec::new(),
+        },
         conflicts,
     }
 }

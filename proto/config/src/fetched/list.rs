@@ -4,13 +4,14 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use crate::text_file::decode;
+
 /// The maximum size of a downloaded address list, including its comments.
 pub const MAX_LIST_BYTES: u64 = 64 << 20;
 /// The maximum number of entries in a downloaded address list.
 pub const MAX_LIST_ENTRIES: u64 = 1_000_000;
 /// The maximum length of a line in an address list, excluding its comment; a longer line is invalid.
 const MAX_LINE_BYTES: usize = 256;
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Why a downloaded address list is rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -117,13 +118,12 @@ impl<F: FnMut(IpAddr, IpAddr)> ListParser<F> {
     }
 
     fn end_line(&mut self) -> Result<(), ListError> {
-        let line = self.line.strip_prefix(BYTE_ORDER_MARK);
-        let line = line.unwrap_or(&self.line).trim_ascii();
-        if self.entries == 0 && line.starts_with(b"<") {
+        let line = decode(&self.line);
+        let line = line.trim_ascii();
+        if self.entries == 0 && line.starts_with('<') {
             return Err(ListError::Markup);
         }
-        let text = std::str::from_utf8(line).ok();
-        let text = text.filter(|_| self.line.len() <= MAX_LINE_BYTES);
+        let text = (self.line.len() <= MAX_LINE_BYTES).then_some(line);
         if let Some((first, last)) = text.and_then(parse_entry) {
             self.entries += 1;
             if self.entries > MAX_LIST_ENTRIES {

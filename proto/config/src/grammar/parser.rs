@@ -8,9 +8,11 @@ use super::lexer::{self, Line, Token};
 use crate::candidate::{AddValueOutcome, Anchor, Block, Candidate, LocatedText, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem};
+use crate::removed;
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
 use crate::secrets::mask_if_secret;
-use crate::text::{closest_match, excerpt, strip_bom};
+use crate::text::{closest_match, excerpt};
+use crate::text_file::decode;
 
 /// Reads a configuration. Values get their standard spelling; [`Candidate::validate`] checks them.
 pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
@@ -22,16 +24,11 @@ pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
 
 /// Parses `text` leniently. Returns the valid part as a candidate, and all syntax errors.
 pub(crate) fn parse_lenient(text: &str) -> (Candidate, Findings) {
-    let (candidate, findings, _) = parse_and_detect_alt_spellings(text);
-    (candidate, findings)
-}
-
-/// Like [`parse_lenient`], and also returns whether the text has a keyword or value in an alternative spelling.
-pub(crate) fn parse_and_detect_alt_spellings(text: &str) -> (Candidate, Findings, bool) {
+    let text = decode(text);
     let mut parser = Parser {
-        rest: lexer::tokenize_lines(strip_bom(text)).peekable(),
+        rest: lexer::tokenize_lines(&text).peekable(),
         findings: Findings::default(),
-        is_respelled: false,
+        removed_settings: Vec::new(),
     };
     let mut candidate = Candidate::default();
     if !text.trim_end().contains('\n') && text.trim().contains('\r') {
@@ -39,16 +36,17 @@ pub(crate) fn parse_and_detect_alt_spellings(text: &str) -> (Candidate, Findings
         parser.report_at(at, "", "its lines end with CR only", "use LF or CR LF");
     } else {
         parser.parse_top_level(&mut candidate.config);
-        let last = lexer::final_comments(strip_bom(text));
+        let last = lexer::final_comments(&text);
         candidate.config.add_comments(Anchor::End, &last, "");
     }
-    (candidate, parser.findings, parser.is_respelled)
+    candidate.removed_settings = parser.removed_settings;
+    (candidate, parser.findings)
 }
 
 struct Parser<I: Iterator> {
     rest: core::iter::Peekable<I>,
     findings: Findings,
-    is_respelled: bool,
+    removed_settings: Vec<Problem>,
 }
 
 impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
@@ -65,17 +63,6 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.rest.next()?.ok()
     }
 
-    fn check_keyword_case(&mut self, keyword: &Token<'_>) {
-        self.is_respelled |= keyword.text.bytes().any(|it| it.is_ascii_uppercase());
-    }
-
-    /// Converts `token`, a value of `leaf`, to its standard spelling, and records whether that changed it.
-    fn standard_spelling(&mut self, leaf: &Leaf, token: &Token<'_>) -> LocatedText {
-        let text = leaf.standard_spelling(&token.text);
-        self.is_respelled |= text != token.text;
-        token.to_located_text(text)
-    }
-
     /// Parses the top level, where each line starts with `config`, or `configure` as in the shell.
     fn parse_top_level(&mut self, config: &mut Block) {
         let mut is_first = true;
@@ -87,7 +74,6 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
             };
-            self.check_keyword_case(first);
             match first.text.to_ascii_lowercase().as_str() {
                 "config" | "configure" => self.parse_line(config, &line, first, rest),
                 "exit" => self.report(
@@ -112,7 +98,6 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 continue;
             };
             if first.is_keyword("exit") {
-                self.check_keyword_case(first);
                 block.add_comments(Anchor::Exit, &line.comments_above, line.comment);
                 if let Some(extra) = rest.first() {
                     let next_step = "put it on a line of its own";
@@ -150,7 +135,6 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 }
                 return self.parse_block(block, opened_at);
             };
-            self.check_keyword_case(word);
             let mut key_leaves = block.branch.keys.iter();
             if let Some(key) = key_leaves.position(|key| word.is_keyword(key.name)) {
                 block.add_comments(Anchor::Open, above, line.comment);
@@ -177,6 +161,9 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                     words = rest;
                     opened_at = word.at;
                 }
+                None if let Some(warning) = removed::warning(block, &word.text, word.at) => {
+                    return self.removed_settings.push(warning);
+                }
                 None => {
                     self.report_unknown_keyword(block, word);
                     return self.skip_indented_lines(line);
@@ -196,7 +183,6 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         if let [token] = keys
             && let Some((key, suffix)) = branch.split_key_suffix(&token.text)
         {
-            self.is_respelled = true;
             let block = parent.child_or_insert(branch, &[token.to_located_text(key)], at);
             self.set_leaf(
                 block,
@@ -207,7 +193,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             return block;
         }
         let keys = branch.keys.iter().zip(keys);
-        let keys = keys.map(|(leaf, key)| self.standard_spelling(leaf, key));
+        let keys = keys.map(|(leaf, key)| standard_spelling(leaf, key));
         let keys: Vec<_> = keys.collect();
         parent.child_or_insert(branch, &keys, at)
     }
@@ -225,7 +211,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             return;
         };
         let leaf = block.branch.keys.get(key);
-        let typed = leaf.map(|leaf| self.standard_spelling(leaf, value));
+        let typed = leaf.map(|leaf| standard_spelling(leaf, value));
         if let Some(own) = block.key_values.get(key)
             && Some(own) != typed.as_ref()
         {
@@ -246,13 +232,12 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     ) {
         match rest {
             [token] => {
-                let value = self.standard_spelling(leaf, token);
+                let value = standard_spelling(leaf, token);
                 self.set_leaf(block, leaf, value, token);
             }
             [number, unit]
                 if let Some(value) = leaf.convert_to_own_unit(&number.text, &unit.text) =>
             {
-                self.is_respelled = true;
                 self.set_leaf(block, leaf, number.to_located_text(value), number);
             }
             _ => {
@@ -361,6 +346,10 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         let problem = Problem::error(at, display_path(path), reason, next_step);
         self.findings.error(problem);
     }
+}
+
+fn standard_spelling(leaf: &Leaf, token: &Token<'_>) -> LocatedText {
+    token.to_located_text(leaf.standard_spelling(&token.text))
 }
 
 fn starts_with_config_keyword(line: &Line<'_>) -> bool {

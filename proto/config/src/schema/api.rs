@@ -139,15 +139,6 @@ pub static PROMETHEUS_ENABLED: Leaf = Leaf::new(
 )
 .default("false");
 
-/// Whether a node keeps a self-signed HTTPS certificate of its own.
-pub static KEEP_NODE_CERTIFICATE: Leaf = Leaf::new(
-    "keep-node-certificate",
-    Kind::Flag,
-    "Whether a node that has an api-ADDRESS.pem, which clients may have pinned, serves it instead of the certificates that the nodes share.",
-)
-.min_cluster_version(types::ClusterVersion::V17)
-.default("true");
-
 /// Key of a `trusted-prefix` entry: the clients' IP prefix.
 pub static TRUSTED_CLIENT_PREFIX: Leaf =
     Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
@@ -196,7 +187,6 @@ pub static API: Branch = Branch::container(
         Item::Leaf(&SEND_QUEUE_SOFT_LIMIT),
         Item::Leaf(&SEND_QUEUE_HARD_LIMIT),
         Item::Leaf(&PROMETHEUS_ENABLED),
-        Item::Leaf(&KEEP_NODE_CERTIFICATE),
         Item::Branch(&TRUSTED_PREFIX),
         Item::Branch(&ALLOWED_ORIGIN),
     ],

@@ -1,7 +1,5 @@
 //! Schema of `authority`: settings common to all routers.
 
-use types::ClusterVersion;
-
 use super::router::ROUTER;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use super::{access, alarm, firewall, metrics, peer};
@@ -97,8 +95,7 @@ pub static PROTOCOL_NUMBER: Leaf = Leaf::new_affecting_sessions(
     "number",
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
-)
-.min_cluster_version(ClusterVersion::V15);
+);
 
 /// An IP protocol other than TCP, UDP and ICMP, for matching traffic.
 pub static IP_PROTOCOL: Branch = Branch::list(
@@ -106,8 +103,7 @@ pub static IP_PROTOCOL: Branch = Branch::list(
     &[&PROTOCOL_NUMBER],
     &[Item::Leaf(&DESCRIPTION)],
     "An IP protocol other than TCP, UDP and ICMP.",
-)
-.min_cluster_version(ClusterVersion::V15);
+);
 
 /// The idle timeout of established sessions.
 pub static IDLE_TIMEOUT: Leaf = Leaf::new(

@@ -1,7 +1,5 @@
 //! `authority router routing routing-protocol bgp` (RFC 4271, RFC 4724).
 
-use types::ClusterVersion;
-
 use super::policy::{AS_PATH_PREPEND_COUNT, LOCAL_PREFERENCE, MED, PREFIX};
 use super::routing::REDISTRIBUTE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
@@ -45,7 +43,7 @@ pub static CONNECT_RETRY: Leaf = Leaf::new_affecting_sessions(
 .default_with_unit("2", "s");
 
 /// The interval between BGP keepalives (RFC 4271 §10).
-pub static KEEPALIVE_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
+pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "keepalive-interval",
     Kind::number(1, 21_845),
     "Time between keepalives. A third of the hold-time is the default and the maximum.",
@@ -53,7 +51,7 @@ pub static KEEPALIVE_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
 .unit("s");
 
 /// Overrides [`HOLD_TIME`] for one neighbour.
-pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::v16_affecting_sessions(
+pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
     "hold-time",
     Kind::number(3, 65_535),
     "The hold time offered to this neighbor.",
@@ -61,7 +59,7 @@ pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::v16_affecting_sessions(
 .unit("s");
 
 /// Overrides [`CONNECT_RETRY`] for one neighbour.
-pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::v16_affecting_sessions(
+pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new_affecting_sessions(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between attempts to connect to this neighbor.",
@@ -77,8 +75,7 @@ pub static NEIGHBOR_TIMERS: Branch = Branch::container(
         Item::Leaf(&NEIGHBOR_CONNECT_RETRY),
     ],
     "Overrides the protocol's timers, from the next session on.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The default BGP timers of all neighbours.
 pub static TIMERS: Branch = Branch::container(
@@ -186,7 +183,7 @@ pub static MAXIMUM_PREFIXES: Leaf = Leaf::new_affecting_sessions(
 );
 
 /// The percentage of a BGP neighbour's prefix limit at which a warning is logged.
-pub static MAX_PREFIXES_WARNING_PERCENT: Leaf = Leaf::v16_affecting_sessions(
+pub static MAX_PREFIXES_WARNING_PERCENT: Leaf = Leaf::new_affecting_sessions(
     "maximum-prefixes-warning",
     Kind::number(1, 100),
     "Logs a warning at this share of maximum-prefixes.",
@@ -194,17 +191,17 @@ pub static MAX_PREFIXES_WARNING_PERCENT: Leaf = Leaf::v16_affecting_sessions(
 .default_with_unit("75", "%");
 
 /// The delay before reconnecting after the prefix limit ended the session.
-pub static MAX_PREFIXES_RESTART_DELAY: Leaf = Leaf::v16_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
+pub static MAX_PREFIXES_RESTART_DELAY: Leaf = Leaf::new_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
 
 /// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
-pub static NEXT_HOP_SELF: Leaf = Leaf::v16_affecting_sessions(
+pub static NEXT_HOP_SELF: Leaf = Leaf::new_affecting_sessions(
     "next-hop-self",
     Kind::Flag,
     "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.",
 );
 
 /// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
-pub static PASSIVE_MODE: Leaf = Leaf::v16_affecting_sessions(
+pub static PASSIVE_MODE: Leaf = Leaf::new_affecting_sessions(
     "passive-mode",
     Kind::Flag,
     "Waits for the neighbor to connect.",
@@ -212,7 +209,7 @@ pub static PASSIVE_MODE: Leaf = Leaf::v16_affecting_sessions(
 .default("false");
 
 /// The loopback interface that provides the source address of a BGP session.
-pub static SOURCE_LOOPBACK_INTERFACE: Leaf = Leaf::v16_affecting_sessions(
+pub static SOURCE_LOOPBACK_INTERFACE: Leaf = Leaf::new_affecting_sessions(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
@@ -223,16 +220,14 @@ pub static LOCAL_ADDRESS: Branch = Branch::container(
     "local-address",
     &[Item::Leaf(&SOURCE_LOOPBACK_INTERFACE)],
     "The local end of the session; by default the address of the interface towards the neighbor.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The TCP settings of a BGP session.
 pub static NEIGHBOR_TCP_SETTINGS: Branch = Branch::container(
     "transport",
     &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
     "The TCP connection of the session.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The policy that filters routes received from a neighbour.
 pub static INBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(

@@ -1,13 +1,11 @@
 //! Schema of the DHCP server, relay agent and client, and of the DNS forwarder.
 
-use types::ClusterVersion;
-
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
 use crate::valid::BootClientType;
 
 /// Whether a network-interface runs a DHCP client to get its IPv4 address.
-pub static DHCP_CLIENT: Leaf = Leaf::v16(
+pub static DHCP_CLIENT: Leaf = Leaf::new(
     "dhcp",
     Kind::Choice(|| vec!["disabled", "v4"]),
     "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
@@ -16,7 +14,7 @@ pub static DHCP_CLIENT: Leaf = Leaf::v16(
 .change_impact(ChangeImpact::Interface);
 
 /// The DHCP servers to which requests from a network-interface are relayed.
-pub static DHCP_RELAY: Leaf = Leaf::v16(
+pub static DHCP_RELAY: Leaf = Leaf::new(
     "dhcp-relay",
     Kind::Address,
     "A DHCP server to which requests from this interface are relayed.",
@@ -24,7 +22,7 @@ pub static DHCP_RELAY: Leaf = Leaf::v16(
 .with_multiple_values();
 
 /// Whether the router answers DNS queries on a network-interface.
-pub static DNS_FORWARDER: Leaf = Leaf::v16(
+pub static DNS_FORWARDER: Leaf = Leaf::new(
     "dns-forwarder",
     Kind::Flag,
     "Whether the router answers DNS queries that arrive on this interface.",
@@ -32,7 +30,7 @@ pub static DNS_FORWARDER: Leaf = Leaf::v16(
 .default("false");
 
 /// The addresses of the upstream DNS resolvers.
-pub static DNS_SERVER: Leaf = Leaf::v16(
+pub static DNS_SERVER: Leaf = Leaf::new(
     "server",
     Kind::Address,
     "An upstream resolver; by default those of the interfaces with dhcp v4.",
@@ -48,18 +46,17 @@ pub static DNS: Branch = Branch::container(
         Item::Branch(&super::dns::DNS_RECORD),
     ],
     "The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The server name in the `sname` field of DHCP replies.
-pub static SERVER_NAME: Leaf = Leaf::v16(
+pub static SERVER_NAME: Leaf = Leaf::new(
     "server-name",
     Kind::DottedName,
     "The server name in DHCP replies.",
 );
 
 /// The duration of a lease from the DHCP server.
-pub static MAX_LEASE_TIME: Leaf = Leaf::v16(
+pub static MAX_LEASE_TIME: Leaf = Leaf::new(
     "max-lease-time",
     Kind::number(10, 31_536_000),
     "The duration of a DHCP lease.",
@@ -71,11 +68,10 @@ pub static MAX_LEASES_PER_HOST: Leaf = Leaf::new(
     "max-leases-per-host",
     Kind::number(1, 65_536),
     "The dynamic leases for one Ethernet source address; by default, no more than remain free.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The default routers that the DHCP server offers (option 3).
-pub static DEFAULT_ROUTERS: Leaf = Leaf::v16(
+pub static DEFAULT_ROUTERS: Leaf = Leaf::new(
     "router",
     Kind::Address,
     "A default router for DHCP clients; by default this address.",
@@ -83,7 +79,7 @@ pub static DEFAULT_ROUTERS: Leaf = Leaf::v16(
 .with_multiple_values();
 
 /// The DNS resolvers that the DHCP server offers (option 6).
-pub static DOMAIN_SERVER: Leaf = Leaf::v16(
+pub static DOMAIN_SERVER: Leaf = Leaf::new(
     "domain-server",
     Kind::Address,
     "A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.",
@@ -91,7 +87,7 @@ pub static DOMAIN_SERVER: Leaf = Leaf::v16(
 .with_multiple_values();
 
 /// The NTP servers that the DHCP server offers (option 42).
-pub static NTP_SERVER: Leaf = Leaf::v16(
+pub static NTP_SERVER: Leaf = Leaf::new(
     "ntp-server",
     Kind::Address,
     "An NTP server for DHCP clients.",
@@ -99,7 +95,7 @@ pub static NTP_SERVER: Leaf = Leaf::v16(
 .with_multiple_values();
 
 /// The SMTP servers that the DHCP server offers (option 69).
-pub static SMTP_SERVER: Leaf = Leaf::v16(
+pub static SMTP_SERVER: Leaf = Leaf::new(
     "smtp-server",
     Kind::Address,
     "An SMTP server for DHCP clients.",
@@ -107,7 +103,7 @@ pub static SMTP_SERVER: Leaf = Leaf::v16(
 .with_multiple_values();
 
 /// The POP3 servers that the DHCP server offers (option 70).
-pub static POP_SERVER: Leaf = Leaf::v16(
+pub static POP_SERVER: Leaf = Leaf::new(
     "pop-server",
     Kind::Address,
     "A POP3 server for DHCP clients.",
@@ -124,14 +120,14 @@ pub static ADDRESS_LIST_OPTIONS: [(u8, &Leaf); 5] = [
 ];
 
 /// The domain name that the DHCP server offers (option 15).
-pub static DOMAIN_NAME: Leaf = Leaf::v16(
+pub static DOMAIN_NAME: Leaf = Leaf::new(
     "domain-name",
     Kind::DottedName,
     "The domain of DHCP clients; the DNS forwarder resolves their names in it.",
 );
 
 /// The interface MTU that the DHCP server offers (option 26).
-pub static INTERFACE_MTU: Leaf = Leaf::v16(
+pub static INTERFACE_MTU: Leaf = Leaf::new(
     "interface-mtu",
     Kind::number(68, 9_198),
     "The MTU for DHCP clients.",
@@ -139,7 +135,7 @@ pub static INTERFACE_MTU: Leaf = Leaf::v16(
 .unit("bytes");
 
 /// Key of a `static-route` entry for DHCP clients: the destination prefix.
-pub static ROUTE_DESTINATION: Leaf = Leaf::v16(
+pub static ROUTE_DESTINATION: Leaf = Leaf::new(
     "destination-address",
     Kind::Prefix,
     "The destination prefix.",
@@ -147,7 +143,7 @@ pub static ROUTE_DESTINATION: Leaf = Leaf::v16(
 
 /// The gateway of a static route for DHCP clients.
 pub static ROUTE_GATEWAY: Leaf =
-    Leaf::v16("gateway", Kind::Address, "A router on the clients' subnet.").required();
+    Leaf::new("gateway", Kind::Address, "A router on the clients' subnet.").required();
 
 /// A classless static route that the DHCP server offers (option 121).
 pub static CLIENT_ROUTE: Branch = Branch::list(
@@ -155,18 +151,17 @@ pub static CLIENT_ROUTE: Branch = Branch::list(
     &[&ROUTE_DESTINATION],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
     "A classless static route (RFC 3442) for DHCP clients.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Key of a `custom` DHCP option: the option code.
-pub static CUSTOM_OPTION_CODE: Leaf = Leaf::v16("code", Kind::number(1, 254), "The option code.");
+pub static CUSTOM_OPTION_CODE: Leaf = Leaf::new("code", Kind::number(1, 254), "The option code.");
 
 /// The value of a custom DHCP option.
 pub static CUSTOM_OPTION_VALUE: Leaf =
-    Leaf::v16("value", Kind::Text, "The value; several form an array.").with_at_least_one_value();
+    Leaf::new("value", Kind::Text, "The value; several form an array.").with_at_least_one_value();
 
 /// The encoding of a custom DHCP option's value.
-pub static CUSTOM_OPTION_ENCODING: Leaf = Leaf::v16(
+pub static CUSTOM_OPTION_ENCODING: Leaf = Leaf::new(
     "encoded-type",
     Kind::Choice(|| {
         vec![
@@ -194,24 +189,21 @@ pub static CUSTOM_OPTION: Branch = Branch::list(
         Item::Leaf(&CUSTOM_OPTION_ENCODING),
     ],
     "Another DHCP option, sent whether or not the client requests it.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The server from which clients load their boot file (`siaddr`).
 pub static NEXT_SERVER: Leaf = Leaf::new(
     "next-server",
     Kind::Address,
     "The TFTP server from which clients load their boot file.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The boot file of the clients that match no `boot-client`.
 pub static BOOT_FILE: Leaf = Leaf::new(
     "boot-file",
     Kind::Text,
     "The file name or URL for network boot, unless a boot-client matches.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 impl Keyword for BootClientType {
     const WORDS: &[(&str, Self)] = &[
@@ -230,8 +222,7 @@ pub static BOOT_CLIENT_TYPE: Leaf = Leaf::new(
     "type",
     Kind::Choice(keywords::<BootClientType>),
     "The client's firmware or boot loader.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The boot file of a `boot-client` entry.
 pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
@@ -239,7 +230,6 @@ pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
     Kind::Text,
     "The file name or URL for these clients.",
 )
-.min_cluster_version(ClusterVersion::V17)
 .required();
 
 /// The boot file for one type of firmware or boot loader.
@@ -248,8 +238,7 @@ pub static BOOT_FILE_BY_CLIENT_TYPE: Branch = Branch::list(
     &[&BOOT_CLIENT_TYPE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&CLIENT_BOOT_FILE)],
     "The network boot file for one type of client.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// Builds a list of schema items: the given ones, followed by those of the DHCP options.
 macro_rules! with_options {
@@ -274,14 +263,14 @@ macro_rules! with_options {
 pub(crate) use with_options;
 
 /// Key of a DHCP `static-assignment` entry: the reserved address.
-pub static ASSIGNED_ADDRESS: Leaf = Leaf::v16("address", Kind::Address, "The host's address.");
+pub static ASSIGNED_ADDRESS: Leaf = Leaf::new("address", Kind::Address, "The host's address.");
 
 /// The MAC address (`chaddr`) that identifies the host of a static DHCP assignment.
 pub static LINK_LAYER_ADDRESS: Leaf =
-    Leaf::v16("link-layer-address", Kind::Mac, "The host's MAC address.");
+    Leaf::new("link-layer-address", Kind::Mac, "The host's MAC address.");
 
 /// The client identifier (option 61) that identifies the host of a static DHCP assignment.
-pub static CLIENT_IDENTIFIER: Leaf = Leaf::v16(
+pub static CLIENT_IDENTIFIER: Leaf = Leaf::new(
     "client-identifier",
     Kind::Text,
     "The host's client identifier, as text or as hexadecimal bytes with colons.",
@@ -292,8 +281,7 @@ pub static ASSIGNED_HOST_NAME: Leaf = Leaf::new(
     "host-name",
     Kind::Name,
     "The host's name in DHCP replies and in the domain-name; no client can take it.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// An address that the DHCP server reserves for one host.
 pub static STATIC_ASSIGNMENT: Branch = Branch::list(
@@ -306,15 +294,14 @@ pub static STATIC_ASSIGNMENT: Branch = Branch::list(
         Item::Leaf(&ASSIGNED_HOST_NAME)
     ],
     "An address that the DHCP server reserves for one host.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Key of a DHCP `address-pool` entry: its first address.
-pub static START_ADDRESS: Leaf = Leaf::v16("start-address", Kind::Address, "The first address.");
+pub static START_ADDRESS: Leaf = Leaf::new("start-address", Kind::Address, "The first address.");
 
 /// The last address of a DHCP address pool.
 pub static END_ADDRESS: Leaf =
-    Leaf::v16("end-address", Kind::Address, "The last address.").required();
+    Leaf::new("end-address", Kind::Address, "The last address.").required();
 
 /// A range of addresses that the DHCP server leases.
 pub static ADDRESS_POOL: Branch = Branch::list(
@@ -326,8 +313,7 @@ pub static ADDRESS_POOL: Branch = Branch::list(
         Item::Branch(&STATIC_ASSIGNMENT)
     ],
     "A range of addresses that the DHCP server leases.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The `service-type` of the DHCP server.
 pub const DHCP_SERVER: &str = "dhcp-server";

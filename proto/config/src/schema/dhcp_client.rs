@@ -1,23 +1,17 @@
 //! Schema of the DHCP client's settings.
 
-use types::ClusterVersion;
-
 use super::dhcp::{CUSTOM_OPTION_CODE, CUSTOM_OPTION_ENCODING, CUSTOM_OPTION_VALUE};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
-const fn client_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).min_cluster_version(ClusterVersion::V17)
-}
-
 /// The identifier (option 61) that the DHCP client sends.
-pub static SENT_CLIENT_IDENTIFIER: Leaf = client_leaf(
+pub static SENT_CLIENT_IDENTIFIER: Leaf = Leaf::new(
     "client-identifier",
     Kind::Text,
     "The client identifier (option 61), as text or as hexadecimal bytes with colons; by default one that is unique to the cluster.",
 );
 
 /// The vendor class identifier (option 60) that the DHCP client sends.
-pub static SENT_VENDOR_CLASS: Leaf = client_leaf(
+pub static SENT_VENDOR_CLASS: Leaf = Leaf::new(
     "vendor-class",
     Kind::Text,
     "The vendor class identifier (option 60).",
@@ -25,10 +19,10 @@ pub static SENT_VENDOR_CLASS: Leaf = client_leaf(
 
 /// The host name (option 12) that the DHCP client sends.
 pub static SENT_HOST_NAME: Leaf =
-    client_leaf("host-name", Kind::DottedName, "The host name (option 12).");
+    Leaf::new("host-name", Kind::DottedName, "The host name (option 12).");
 
 /// The further codes in the DHCP client's parameter request list (option 55).
-pub static REQUEST_OPTION: Leaf = client_leaf(
+pub static REQUEST_OPTION: Leaf = Leaf::new(
     "request-option",
     Kind::number(1, 254),
     "A further code for the parameter request list (option 55), if the provider expects it.",
@@ -36,7 +30,7 @@ pub static REQUEST_OPTION: Leaf = client_leaf(
 .with_multiple_values();
 
 /// Whether the DHCP client probes a new address by ARP.
-pub static ARP_PROBE_NEW_ADDRESS: Leaf = client_leaf(
+pub static ARP_PROBE_NEW_ADDRESS: Leaf = Leaf::new(
     "check-address",
     Kind::Flag,
     "Whether the client probes a new address by ARP, and declines it if another host answers.",
@@ -44,7 +38,7 @@ pub static ARP_PROBE_NEW_ADDRESS: Leaf = client_leaf(
 .default("true");
 
 /// Whether the DHCP client uses classless static routes (option 121).
-pub static USE_CLASSLESS_ROUTES: Leaf = client_leaf(
+pub static USE_CLASSLESS_ROUTES: Leaf = Leaf::new(
     "use-routes",
     Kind::Flag,
     "Whether the client requests and uses classless static routes (option 121).",
@@ -52,7 +46,7 @@ pub static USE_CLASSLESS_ROUTES: Leaf = client_leaf(
 .default("true");
 
 /// Whether the MTU of a lease (option 26) lowers that of the interface.
-pub static USE_MTU: Leaf = client_leaf(
+pub static USE_MTU: Leaf = Leaf::new(
     "use-mtu",
     Kind::Flag,
     "Whether the MTU of a lease (option 26) lowers that of the interface.",
@@ -69,8 +63,7 @@ pub static CLIENT_CUSTOM_OPTION: Branch = Branch::list(
         Item::Leaf(&CUSTOM_OPTION_ENCODING),
     ],
     "Another DHCP option that the client sends.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The `dhcp-client` container of a network-interface.
 pub static CLIENT_SETTINGS: Branch = Branch::container(
@@ -86,5 +79,4 @@ pub static CLIENT_SETTINGS: Branch = Branch::container(
         Item::Branch(&CLIENT_CUSTOM_OPTION),
     ],
     "What an interface with dhcp v4 sends to the server, and what it takes from a lease.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

@@ -1,18 +1,12 @@
 //! Schema of the DNS forwarder's domains and static records.
 
-use types::ClusterVersion;
-
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
-const fn dns_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).min_cluster_version(ClusterVersion::V17)
-}
-
 /// The key of the `dns domain` and `dns record` lists, and of the hosts that a record names.
-pub static DNS_NAME: Leaf = dns_leaf("name", Kind::HostName, "A fully qualified DNS name.");
+pub static DNS_NAME: Leaf = Leaf::new("name", Kind::HostName, "A fully qualified DNS name.");
 
 /// The DNS servers of one domain.
-pub static DNS_DOMAIN_SERVER: Leaf = dns_leaf(
+pub static DNS_DOMAIN_SERVER: Leaf = Leaf::new(
     "server",
     Kind::Address,
     "A DNS server for the domain; by default the upstream resolvers.",
@@ -20,7 +14,7 @@ pub static DNS_DOMAIN_SERVER: Leaf = dns_leaf(
 .with_multiple_values();
 
 /// Whether the DNS forwarder alone answers for a domain.
-pub static DNS_DOMAIN_LOCAL_ONLY: Leaf = dns_leaf(
+pub static DNS_DOMAIN_LOCAL_ONLY: Leaf = Leaf::new(
     "local",
     Kind::Flag,
     "Whether the domain has only records and DHCP clients, so that no query for it is forwarded.",
@@ -37,11 +31,10 @@ pub static DNS_DOMAIN: Branch = Branch::list(
         Item::Leaf(&DNS_DOMAIN_LOCAL_ONLY),
     ],
     "Where the DNS forwarder sends the queries for a domain and its subdomains.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The addresses of a static DNS record.
-pub static RECORD_ADDRESS: Leaf = dns_leaf(
+pub static RECORD_ADDRESS: Leaf = Leaf::new(
     "address",
     Kind::AddressOrHost,
     "An A or AAAA record, with its PTR record; repeat the line for several.",
@@ -49,14 +42,14 @@ pub static RECORD_ADDRESS: Leaf = dns_leaf(
 .with_multiple_values();
 
 /// The canonical name of an alias.
-pub static CNAME_TARGET: Leaf = dns_leaf(
+pub static CNAME_TARGET: Leaf = Leaf::new(
     "alias-of",
     Kind::HostName,
     "A CNAME record: the name of another record or of a DHCP client.",
 );
 
 /// The TXT records of a name.
-pub static TXT_RECORD_TEXT: Leaf = dns_leaf(
+pub static TXT_RECORD_TEXT: Leaf = Leaf::new(
     "text",
     Kind::Text,
     "A TXT record of up to 255 bytes; repeat the line for several.",
@@ -64,7 +57,7 @@ pub static TXT_RECORD_TEXT: Leaf = dns_leaf(
 .with_multiple_values();
 
 /// The priority of a mail exchanger or of a service's host.
-pub static MX_OR_SRV_PRIORITY: Leaf = dns_leaf(
+pub static MX_OR_SRV_PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::number(0, 65_535),
     "Clients try the host with the lowest value first.",
@@ -77,11 +70,10 @@ pub static MAIL_EXCHANGER: Branch = Branch::list(
     &[&DNS_NAME],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MX_OR_SRV_PRIORITY)],
     "An MX record: a host that accepts mail for the name.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The port of an SRV record.
-pub static SRV_PORT: Leaf = dns_leaf(
+pub static SRV_PORT: Leaf = Leaf::new(
     "port",
     Kind::number(1, 65_535),
     "The port of the service on this host.",
@@ -89,7 +81,7 @@ pub static SRV_PORT: Leaf = dns_leaf(
 .required();
 
 /// The weight of an SRV record.
-pub static SRV_WEIGHT: Leaf = dns_leaf(
+pub static SRV_WEIGHT: Leaf = Leaf::new(
     "weight",
     Kind::number(0, 65_535),
     "The host's share among those of the same priority.",
@@ -107,8 +99,7 @@ pub static SRV_RECORD: Branch = Branch::list(
         Item::Leaf(&SRV_WEIGHT),
     ],
     "An SRV record: a host that provides the service.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The static DNS records of one name.
 pub static DNS_RECORD: Branch = Branch::list(
@@ -123,5 +114,4 @@ pub static DNS_RECORD: Branch = Branch::list(
         Item::Branch(&SRV_RECORD),
     ],
     "A name that the DNS forwarder answers itself.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

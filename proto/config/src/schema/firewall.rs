@@ -1,7 +1,5 @@
 //! Schema of `firewall`, `address-set` and `port-set`.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::{Branch, ConditionValueKind, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
@@ -32,16 +30,12 @@ impl Keyword for AssertionExpectation {
     const WORDS: &[(&str, Self)] = &[("never", Self::Never), ("always", Self::Always)];
 }
 
-const fn firewall_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new_affecting_sessions(name, kind, help).min_cluster_version(ClusterVersion::V17)
-}
-
 const fn condition_leaf(name: &'static str, kind: ConditionValueKind, help: &'static str) -> Leaf {
-    firewall_leaf(name, Kind::Condition(kind), help).with_multiple_values()
+    Leaf::new_affecting_sessions(name, Kind::Condition(kind), help).with_multiple_values()
 }
 
 /// A configured member of an address-set.
-pub static ADDRESS_SET_MEMBER: Leaf = firewall_leaf(
+pub static ADDRESS_SET_MEMBER: Leaf = Leaf::new_affecting_sessions(
     "address",
     Kind::Member(ConditionValueKind::Addresses),
     "Members of the set; repeat the line for several.",
@@ -49,7 +43,7 @@ pub static ADDRESS_SET_MEMBER: Leaf = firewall_leaf(
 .with_multiple_values();
 
 /// A DNS name in an address-set.
-pub static ADDRESS_SET_HOST_NAME: Leaf = firewall_leaf(
+pub static ADDRESS_SET_HOST_NAME: Leaf = Leaf::new_affecting_sessions(
     "host-name",
     Kind::HostName,
     "A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.",
@@ -57,7 +51,7 @@ pub static ADDRESS_SET_HOST_NAME: Leaf = firewall_leaf(
 .with_multiple_values();
 
 /// The URL from which an address-set downloads further members.
-pub static ADDRESS_SET_URL: Leaf = firewall_leaf(
+pub static ADDRESS_SET_URL: Leaf = Leaf::new_affecting_sessions(
     "url",
     Kind::UrlWithQuery,
     "A list of further members to download, with one address, prefix or range on each line.",
@@ -69,8 +63,7 @@ pub static ADDRESS_SET_REFRESH_INTERVAL: Leaf = Leaf::new(
     Kind::number(5, 604_800),
     "The time between two downloads of the url.",
 )
-.default_with_unit("3600", "s")
-.min_cluster_version(ClusterVersion::V17);
+.default_with_unit("3600", "s");
 
 /// A named set of addresses.
 pub static ADDRESS_SET: Branch = Branch::list(
@@ -84,11 +77,10 @@ pub static ADDRESS_SET: Branch = Branch::list(
         Item::Leaf(&ADDRESS_SET_REFRESH_INTERVAL),
     ],
     "Addresses that firewall rules, assertions and other sets refer to by name.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// A member of a port-set.
-pub static PORT_SET_MEMBER: Leaf = firewall_leaf(
+pub static PORT_SET_MEMBER: Leaf = Leaf::new_affecting_sessions(
     "port",
     Kind::Member(ConditionValueKind::Ports),
     "Members of the set; repeat the line for several.",
@@ -101,8 +93,7 @@ pub static PORT_SET: Branch = Branch::list(
     &[&NAME],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PORT_SET_MEMBER)],
     "TCP or UDP ports that firewall rules, assertions and other sets refer to by name.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// A firewall condition that matches the sender's tenant.
 pub static TENANT: Leaf = condition_leaf(
@@ -172,15 +163,15 @@ pub static RULE_NUMBER: Leaf = Leaf::new(
     "number",
     Kind::number(1, 999_999),
     "The rule's position; lower numbers are evaluated first.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// Whether a firewall rule is evaluated.
 pub static RULE_ENABLED: Leaf =
-    firewall_leaf("enabled", Kind::Flag, "Whether the rule is evaluated.").default("true");
+    Leaf::new_affecting_sessions("enabled", Kind::Flag, "Whether the rule is evaluated.")
+        .default("true");
 
 /// The action of a firewall rule: allow, drop or reject.
-pub static RULE_ACTION: Leaf = firewall_leaf(
+pub static RULE_ACTION: Leaf = Leaf::new_affecting_sessions(
     "action",
     Kind::Choice(keywords::<RuleAction>),
     "What happens to a matching flow. reject also sends a TCP reset or an ICMP error.",
@@ -193,16 +184,14 @@ pub static RULE_LOG: Leaf = Leaf::new(
     Kind::Flag,
     "Whether the node logs each flow that the rule decides.",
 )
-.default("false")
-.min_cluster_version(ClusterVersion::V17);
+.default("false");
 
 /// The maximum number of new sessions per second that a firewall rule admits.
 pub static RATE_LIMIT: Leaf = Leaf::new(
     "rate-limit",
     Kind::number(1, 10_000_000),
     "New sessions per second among the matching flows. Such a rule admits nothing itself; later rules or the service decide.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// Whether a firewall rule's rate limit applies to the whole rule or to each source.
 pub static RATE_LIMIT_SCOPE: Leaf = Leaf::new(
@@ -210,8 +199,7 @@ pub static RATE_LIMIT_SCOPE: Leaf = Leaf::new(
     Kind::Choice(keywords::<RateLimitScope>),
     "Whether rate-limit applies to the whole rule, or to each IPv4 source address and IPv6 /64.",
 )
-.default("rule")
-.min_cluster_version(ClusterVersion::V17);
+.default("rule");
 
 /// A numbered firewall rule, with its conditions and action.
 pub static RULE: Branch = Branch::list(
@@ -237,8 +225,7 @@ pub static RULE: Branch = Branch::list(
         Item::Leaf(&super::shaping::RULE_DSCP),
     ],
     "A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an omitted one matches everything.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// Whether a firewall assertion requires that none or all of its matching flows are allowed.
 pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
@@ -246,8 +233,7 @@ pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
     Kind::Choice(keywords::<AssertionExpectation>),
     "Whether the policy must allow none (never) or all (always) of the matching flows.",
 )
-.required()
-.min_cluster_version(ClusterVersion::V17);
+.required();
 
 /// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
 pub static REACHABILITY_ASSERTION: Branch = Branch::list(
@@ -267,13 +253,11 @@ pub static REACHABILITY_ASSERTION: Branch = Branch::list(
         Item::Leaf(&ASSERTION_EXPECTATION),
     ],
     "A statement about who reaches what. A commit that breaks it is refused.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The `firewall` container, which holds the ordered rules and the assertions.
 pub static FIREWALL: Branch = Branch::container(
     "firewall",
     &[Item::Branch(&RULE), Item::Branch(&REACHABILITY_ASSERTION)],
     "Ordered rules. The first match decides; without one, the access policy of the service does.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

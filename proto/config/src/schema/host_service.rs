@@ -1,7 +1,5 @@
 //! Schema of `host-service`: services of the node's Linux on the router's addresses.
 
-use types::ClusterVersion;
-
 use super::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf, dhcp};
 use crate::keyword::{Keyword, keywords};
@@ -19,7 +17,7 @@ impl Keyword for HostServiceType {
 }
 
 /// Key of a network-interface's `host-service` entry: the service type.
-pub static SERVICE_TYPE: Leaf = Leaf::v16(
+pub static SERVICE_TYPE: Leaf = Leaf::new(
     "service-type",
     Kind::Choice(keywords::<HostServiceType>),
     "The service. web is the API and the web page; custom takes its ports from transport entries.",
@@ -27,7 +25,7 @@ pub static SERVICE_TYPE: Leaf = Leaf::v16(
 
 /// Whether a host-service is offered.
 pub static HOST_SERVICE_ENABLED: Leaf =
-    Leaf::v16_affecting_sessions("enabled", Kind::Flag, "Whether the service is offered.")
+    Leaf::new_affecting_sessions("enabled", Kind::Flag, "Whether the service is offered.")
         .default("true");
 
 /// A service of the node's Linux that is offered on all addresses of a network-interface.
@@ -41,11 +39,10 @@ pub static HOST_SERVICE: Branch = Branch::list(
         Item::Branch(&ACCESS_POLICY),
     ],
     "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Key of an address's `host-service` entry: the service type, which may also be the DHCP server.
-pub static PER_ADDRESS_SERVICE_TYPE: Leaf = Leaf::v16(
+pub static PER_ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
     "service-type",
     Kind::Choice(|| [keywords::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
     "A service as for the network-interface, or the DHCP server of this subnet.",
@@ -67,5 +64,4 @@ pub static PER_ADDRESS_HOST_SERVICE: Branch = Branch::list(
         Item::Branch(&dhcp::STATIC_ASSIGNMENT),
     ],
     "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);

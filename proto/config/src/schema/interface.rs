@@ -68,8 +68,11 @@ pub static VRID: Leaf = Leaf::new_causing_failover(
 );
 
 /// The VLAN that carries the VRRP advertisements of a trunk.
-pub static VRRP_VLAN: Leaf = Leaf::new_causing_failover("vlan", Kind::number(0, 4_094),
-"The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.").min_cluster_version(ClusterVersion::V16);
+pub static VRRP_VLAN: Leaf = Leaf::new_causing_failover(
+    "vlan",
+    Kind::number(0, 4_094),
+    "The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.",
+);
 
 /// The VRRP priority; the higher one wins.
 pub static VRRP_PRIORITY: Leaf = Leaf::new_causing_failover(
@@ -220,8 +223,7 @@ pub static GATEWAY_ON_LINK: Leaf = Leaf::new_affecting_sessions(
     Kind::Flag,
     "Accept a gateway that is on this link but outside the subnet. Not needed for a link-local gateway, or with a /32 or /128 address.",
 )
-.default("false")
-.min_cluster_version(ClusterVersion::V17);
+.default("false");
 
 /// The node's own, non-virtual address on a shared interface.
 pub static PER_NODE_IP_ADDRESS: Leaf = Leaf::new_affecting_interface(
@@ -277,7 +279,7 @@ pub static MTU: Leaf = Leaf::new_affecting_interface(
 .default_with_unit("1500", "bytes");
 
 /// The upper limit for the TCP MSS option of connections through a network-interface.
-pub static ENFORCED_MSS: Leaf = Leaf::v16_affecting_sessions(
+pub static ENFORCED_MSS: Leaf = Leaf::new_affecting_sessions(
     "enforced-mss",
     Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
     "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",

@@ -1,7 +1,5 @@
 //! Schema of the mDNS relay.
 
-use types::ClusterVersion;
-
 use super::{Kind, Leaf};
 
 /// The relay groups of a network-interface.
@@ -10,5 +8,4 @@ pub static MDNS_RELAY: Leaf = Leaf::new_affecting_sessions(
     Kind::Name,
     "A name of your choice; mDNS is relayed between the interfaces that have the same one.",
 )
-.min_cluster_version(ClusterVersion::V17)
 .with_multiple_values();

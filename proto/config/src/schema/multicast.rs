@@ -1,7 +1,5 @@
 //! Schema of multicast: the sender policy of a service, and `routing igmp`, `mld` and `pim`.
 
-use types::ClusterVersion;
-
 use super::authority::{ACCESS_SOURCE, ALLOW_OR_DENY};
 use super::router::HOP_INTERFACE;
 use super::routing::EGRESS_INTERFACE_NODE;
@@ -13,11 +11,10 @@ pub static SENDER_ACCESS_POLICY: Branch = Branch::list(
     &[&ACCESS_SOURCE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ALLOW_OR_DENY)],
     "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
-pub static IGMP_VERSION: Leaf = Leaf::v16_affecting_sessions(
+pub static IGMP_VERSION: Leaf = Leaf::new_affecting_sessions(
     "version",
     Kind::number(2, 3),
     "The IGMP version to send. Source-specific joins need 3.",
@@ -25,7 +22,7 @@ pub static IGMP_VERSION: Leaf = Leaf::v16_affecting_sessions(
 .default("3");
 
 /// The MLD version: 1 (RFC 2710) or 2 (RFC 3810).
-pub static MLD_VERSION: Leaf = Leaf::v16_affecting_sessions(
+pub static MLD_VERSION: Leaf = Leaf::new_affecting_sessions(
     "version",
     Kind::number(1, 2),
     "The MLD version to send. Source-specific joins need 2.",
@@ -33,7 +30,7 @@ pub static MLD_VERSION: Leaf = Leaf::v16_affecting_sessions(
 .default("2");
 
 /// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
-pub static PROXY_UPSTREAM: Leaf = Leaf::v16_affecting_sessions(
+pub static PROXY_UPSTREAM: Leaf = Leaf::new_affecting_sessions(
     "upstream",
     Kind::Flag,
     "Join the other interfaces' groups here as a proxy, instead of querying.",
@@ -41,7 +38,7 @@ pub static PROXY_UPSTREAM: Leaf = Leaf::v16_affecting_sessions(
 .default("false");
 
 /// The interval between general queries (RFC 3376 §8.2).
-pub static QUERY_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
+pub static QUERY_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "query-interval",
     Kind::number(2, 3_600),
     "Time between general queries.",
@@ -59,16 +56,14 @@ pub static IGMP_INTERFACE: Branch = Branch::list(
         Item::Leaf(&QUERY_INTERVAL),
     ],
     "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The `igmp` container: the IPv4 multicast querier and proxy.
 pub static IGMP: Branch = Branch::container(
     "igmp",
     &[Item::Branch(&IGMP_INTERFACE)],
     "The querier and proxy for IPv4 multicast.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// An `interface` entry of `mld`: a network-interface on which MLD runs.
 pub static MLD_INTERFACE: Branch = Branch::list(
@@ -81,19 +76,17 @@ pub static MLD_INTERFACE: Branch = Branch::list(
         Item::Leaf(&QUERY_INTERVAL),
     ],
     "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The `mld` container: the IPv6 multicast querier and proxy.
 pub static MLD: Branch = Branch::container(
     "mld",
     &[Item::Branch(&MLD_INTERFACE)],
     "The querier and proxy for IPv6 multicast.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Whether the interface routes multicast without exchanging PIM messages.
-pub static PIM_PASSIVE: Leaf = Leaf::v16_affecting_sessions(
+pub static PIM_PASSIVE: Leaf = Leaf::new_affecting_sessions(
     "passive",
     Kind::Flag,
     "Route multicast here without sending or accepting PIM messages.",
@@ -101,7 +94,7 @@ pub static PIM_PASSIVE: Leaf = Leaf::v16_affecting_sessions(
 .default("false");
 
 /// The interval between PIM hellos (RFC 7761 §4.11).
-pub static HELLO_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
+pub static HELLO_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "hello-interval",
     Kind::number(1, 180),
     "Time between hellos. Neighbors wait 3.5 times as long.",
@@ -109,7 +102,7 @@ pub static HELLO_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
 .default_with_unit("30", "s");
 
 /// The priority in the PIM designated router election (RFC 7761 §4.3.2).
-pub static DR_PRIORITY: Leaf = Leaf::v16_affecting_sessions(
+pub static DR_PRIORITY: Leaf = Leaf::new_affecting_sessions(
     "dr-priority",
     Kind::number(1, 4_294_967_295),
     "Priority in the designated router election; the highest wins.",
@@ -127,15 +120,14 @@ pub static PIM_INTERFACE: Branch = Branch::list(
         Item::Leaf(&DR_PRIORITY),
     ],
     "A network-interface that PIM routes on; of a shared one, name either half.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
 pub static GROUP_RANGE: Leaf =
-    Leaf::v16_affecting_sessions("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
+    Leaf::new_affecting_sessions("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
 
 /// The address of a rendezvous point.
-pub static RP_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
+pub static RP_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "address",
     Kind::Address,
     "The IPv4 address of the rendezvous point.",
@@ -148,8 +140,7 @@ pub static RENDEZVOUS_POINT: Branch = Branch::list(
     &[&GROUP_RANGE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
     "The rendezvous point of a range of groups; the longest prefix decides.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// An additional range of source-specific multicast groups.
 pub static SSM_RANGE: Branch = Branch::list(
@@ -157,11 +148,10 @@ pub static SSM_RANGE: Branch = Branch::list(
     &[&GROUP_RANGE],
     &[Item::Leaf(&DESCRIPTION)],
     "Groups that are source-specific, besides 232.0.0.0/8.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// How long stale multicast routes are kept after a takeover or a restart of pimd.
-pub static STALE_ROUTE_HOLD_TIME: Leaf = Leaf::v16_affecting_sessions(
+pub static STALE_ROUTE_HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
     "restart-time",
     Kind::number(0, 1_800),
     "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
@@ -178,5 +168,4 @@ pub static PIM: Branch = Branch::container(
         Item::Branch(&SSM_RANGE),
     ],
     "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);

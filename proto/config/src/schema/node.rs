@@ -1,7 +1,5 @@
 //! `authority router node`: one machine.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::interface::DEVICE_INTERFACE;
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
@@ -51,7 +49,7 @@ pub static MIRROR: Leaf = Leaf::new_affecting_interface(
     "mirror",
     Kind::Reference("node"),
     "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
-).min_cluster_version(ClusterVersion::V16);
+);
 
 /// A `node` entry: one machine of a router, with its device-interfaces.
 pub static NODE: Branch = Branch::list(

@@ -1,7 +1,5 @@
 //! `authority router routing ospf` (RFC 2328, RFC 5340).
 
-use types::ClusterVersion;
-
 use super::bgp::{BFD_INTERVAL, BFD_MULTIPLIER};
 use super::router::HOP_INTERFACE;
 use super::routing::{EGRESS_INTERFACE_NODE, REDISTRIBUTE};
@@ -80,17 +78,17 @@ pub static PASSIVE: Leaf = Leaf::new_affecting_sessions(
 .default("false");
 
 /// The OSPFv2 authentication type (RFC 2328 appendix D).
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::v16_affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none");
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::new_affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none");
 
 /// The password for OSPF simple authentication (RFC 2328 §D.2).
-pub static PASSWORD: Leaf = Leaf::v16_affecting_sessions(
+pub static PASSWORD: Leaf = Leaf::new_affecting_sessions(
     "auth-password",
     Kind::Password,
     "The password of simple authentication, up to 8 characters.",
 );
 
 /// The ID of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_ID: Leaf = Leaf::v16_affecting_sessions(
+pub static KEY_ID: Leaf = Leaf::new_affecting_sessions(
     "id",
     Kind::number(1, 255),
     "The key ID; the same on all routers on the link.",
@@ -98,7 +96,7 @@ pub static KEY_ID: Leaf = Leaf::v16_affecting_sessions(
 
 /// The secret of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_VALUE: Leaf =
-    Leaf::v16_affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
+    Leaf::new_affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
         .required();
 
 /// An MD5 key for OSPF authentication on an interface.
@@ -107,14 +105,13 @@ pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
     &[&KEY_ID],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&KEY_VALUE)],
     "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::v16_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
+pub static RESTART_MODE: Leaf = Leaf::new_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
 
 /// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
-pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
+pub static RESTART_TIME: Leaf = Leaf::new_affecting_sessions(
     "restart-time",
     Kind::number(10, 1_800),
     "The grace period that neighbors are asked for.",
@@ -126,11 +123,10 @@ pub static GRACEFUL_RESTART: Branch = Branch::container(
     "graceful-restart",
     &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
     "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The policy that selects which OSPF routes are installed in the FIB.
-pub static INBOUND_POLICY: Leaf = Leaf::v16_affecting_sessions(
+pub static INBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
     "inbound-policy",
     Kind::Reference("policy"),
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
@@ -141,8 +137,7 @@ pub static BFD: Branch = Branch::container(
     "bfd",
     &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
     "An adjacency ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// An interface in an OSPF area.
 pub static INTERFACE: Branch = Branch::list(

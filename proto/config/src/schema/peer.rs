@@ -69,7 +69,7 @@ pub static SECURITY_POLICY: Branch = Branch::list(
 );
 
 /// The security policy whose keys encrypt a service's payload between peer routers.
-pub static SERVICE_SECURITY_POLICY: Leaf = Leaf::v16_affecting_sessions(
+pub static SERVICE_SECURITY_POLICY: Leaf = Leaf::new_affecting_sessions(
     "security",
     Kind::Reference("security"),
     "Encrypts the service between peers (AES-256-GCM) with this policy's keys, or the negotiated ones of a peer with a public-key. Set it on both routers; adding or removing it ends the service's peer sessions.",
@@ -85,7 +85,7 @@ pub static PEER_ENCRYPTION: Leaf = Leaf::new_affecting_sessions(
 .min_cluster_version(ClusterVersion::V18);
 
 /// The interval between keepalives of encrypted peer sessions, and of UDP peer sessions behind a NAT.
-pub static NAT_KEEPALIVE: Leaf = Leaf::v16("nat-keepalive-interval", Kind::number(0, 3_600),
+pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
 "Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20");
 
 /// When a router requests the metadata of an unknown session from its peer.
@@ -353,7 +353,6 @@ pub static PEER_CONNECTIVITY: Leaf = Leaf::new_affecting_sessions(
     "Whether the peer reaches all waypoint ports of this interface (bidirectional), or only answers (outbound-only). \
      auto is outbound-only behind a NAT, except with topology hub.",
 )
-.min_cluster_version(ClusterVersion::V17)
 .default("auto");
 
 /// An explicitly configured path to a peer router.

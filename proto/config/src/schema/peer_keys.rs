@@ -10,8 +10,7 @@ pub static PRIVATE_KEY: Leaf = Leaf::new_affecting_sessions(
     "private-key",
     Kind::PrivateKey,
     "The key with which this router proves its name to peers, such as the output of: wg genkey. 'show peers' prints its public key.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The public keys with which a peer may authenticate.
 pub static PEER_PUBLIC_KEY: Leaf = Leaf::new_affecting_sessions(
@@ -19,8 +18,7 @@ pub static PEER_PUBLIC_KEY: Leaf = Leaf::new_affecting_sessions(
     Kind::PublicKey,
     "The peer's public key; up to 4, for two routers with one peering-name and for rotation. With one, no shared key is accepted for this name.",
 )
-.with_multiple_values()
-.min_cluster_version(ClusterVersion::V17);
+.with_multiple_values();
 
 /// The tenants that a peer's sessions may have.
 pub static PEER_TENANT: Leaf = Leaf::new_affecting_sessions(
@@ -28,8 +26,7 @@ pub static PEER_TENANT: Leaf = Leaf::new_affecting_sessions(
     Kind::DottedName,
     "A tenant that the peer's sessions may have; if omitted, any. With a list, sessions without a tenant are refused too.",
 )
-.with_multiple_values()
-.min_cluster_version(ClusterVersion::V17);
+.with_multiple_values();
 
 /// The prefixes behind a peer.
 pub static PEER_PREFIX: Leaf = Leaf::new_affecting_sessions(
@@ -37,8 +34,7 @@ pub static PEER_PREFIX: Leaf = Leaf::new_affecting_sessions(
     Kind::Prefix,
     "A prefix behind the peer. Its sessions must come from one, and only sessions to one are routed to it; if omitted, any address.",
 )
-.with_multiple_values()
-.min_cluster_version(ClusterVersion::V17);
+.with_multiple_values();
 
 /// The time until which a peer must have made its first contact.
 pub static INVITATION_EXPIRES: Leaf = Leaf::new(
@@ -70,5 +66,4 @@ pub static PEER: Branch = Branch::list(
         Item::Leaf(&PEER_PREFIX),
     ],
     "How a peer router authenticates, and which tenants and addresses it may claim.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

@@ -61,13 +61,13 @@ pub static AS_PATH_PREPEND_COUNT: Leaf = Leaf::new_affecting_sessions(
 );
 
 /// BGP communities (RFC 1997) of which a route must have one to match.
-pub static MATCH_COMMUNITY: Leaf = Leaf::v16_affecting_sessions("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").with_multiple_values();
+pub static MATCH_COMMUNITY: Leaf = Leaf::new_affecting_sessions("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").with_multiple_values();
 
 /// Regular expressions of which a route's BGP `AS_PATH` must match one.
-pub static MATCH_AS_PATH: Leaf = Leaf::v16_affecting_sessions("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").with_multiple_values();
+pub static MATCH_AS_PATH: Leaf = Leaf::new_affecting_sessions("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").with_multiple_values();
 
 /// BGP communities (RFC 1997) to add to a route.
-pub static ADD_COMMUNITY: Leaf = Leaf::v16_affecting_sessions(
+pub static ADD_COMMUNITY: Leaf = Leaf::new_affecting_sessions(
     "community",
     Kind::Text,
     "Communities that are added to those of the route.",

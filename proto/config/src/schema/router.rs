@@ -1,7 +1,5 @@
 //! Schema of `authority router`: redundancy groups and service routes.
 
-use types::ClusterVersion;
-
 use super::alarm::OVERLOAD_ALARM_THRESHOLDS;
 use super::authority::NAME;
 use super::condition::{
@@ -215,7 +213,7 @@ pub static STANDBY_FORWARDS_FLOODED_FRAMES: Leaf = Leaf::new_causing_failover(
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
-.default("never").min_cluster_version(ClusterVersion::V16);
+.default("never");
 
 /// A group of shared interfaces that fail over together.
 pub static REDUNDANCY_GROUP: Branch = Branch::list(

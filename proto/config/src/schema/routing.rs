@@ -1,7 +1,5 @@
 //! Schema of `authority router routing`: static routes, common protocol settings and where the protocols run.
 
-use types::ClusterVersion;
-
 use super::bgp::BGP;
 use super::ospf::OSPF;
 use super::policy::POLICY;
@@ -100,7 +98,7 @@ pub static REDISTRIBUTE_SOURCE: Leaf = Leaf::new_affecting_sessions(
 );
 
 /// The address of a loopback interface.
-pub static LOOPBACK_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
+pub static LOOPBACK_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "ip-address",
     Kind::Address,
     "A host address outside all connected subnets.",
@@ -113,11 +111,10 @@ pub static LOOPBACK: Branch = Branch::list(
     &[&super::authority::NAME],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&LOOPBACK_ADDRESS)],
     "A loopback address for BGP sessions, which moves with the routing stack.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The route policy that selects which routes are redistributed.
-pub static REDISTRIBUTE_POLICY: Leaf = Leaf::v16_affecting_sessions(
+pub static REDISTRIBUTE_POLICY: Leaf = Leaf::new_affecting_sessions(
     "policy",
     Kind::Reference("policy"),
     "Selects the routes to announce; by default all.",

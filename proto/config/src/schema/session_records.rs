@@ -1,7 +1,5 @@
 //! Schema of session records and their collectors.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
@@ -28,15 +26,15 @@ impl Keyword for Facility {
     ];
 }
 
-const COLLECTOR_PORT: Leaf = Leaf::v16("port", Kind::number(1, 65_535), "The collector's port.");
-const COLLECTOR_PROTOCOL: Leaf = Leaf::v16(
+const COLLECTOR_PORT: Leaf = Leaf::new("port", Kind::number(1, 65_535), "The collector's port.");
+const COLLECTOR_PROTOCOL: Leaf = Leaf::new(
     "protocol",
     Kind::Choice(keywords::<RecordTransport>),
     "The transport.",
 );
 
 /// The IP address of an IPFIX or syslog collector of session records.
-pub static COLLECTOR_ADDRESS: Leaf = Leaf::v16(
+pub static COLLECTOR_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
     "The collector's address, which each node's Linux must reach.",
@@ -47,7 +45,7 @@ pub static IPFIX_PORT: Leaf = COLLECTOR_PORT.default("4739");
 /// The transport to an IPFIX collector.
 pub static IPFIX_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("tcp");
 /// The interval at which IPFIX templates are resent over UDP.
-pub static TEMPLATE_REFRESH: Leaf = Leaf::v16(
+pub static TEMPLATE_REFRESH: Leaf = Leaf::new(
     "template-refresh-interval",
     Kind::number(1, 1_800),
     "Interval between templates over UDP.",
@@ -58,28 +56,28 @@ pub static SYSLOG_PORT: Leaf = COLLECTOR_PORT.default("514");
 /// The transport to a syslog server.
 pub static SYSLOG_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("udp");
 /// The facility of syslog messages.
-pub static FACILITY: Leaf = Leaf::v16(
+pub static FACILITY: Leaf = Leaf::new(
     "facility",
     Kind::Choice(keywords::<Facility>),
     "The facility of the messages.",
 )
 .default("local0");
 /// Whether session records are also exported when a session starts or is taken over.
-pub static INCLUDE_SESSION_STARTS: Leaf = Leaf::v16(
+pub static INCLUDE_SESSION_STARTS: Leaf = Leaf::new(
     "include-start-record",
     Kind::Flag,
     "Record the start and the takeover of a session, besides its end.",
 )
 .default("true");
 /// Whether session records are exported for first packets that a policy or limit denies.
-pub static INCLUDE_DENIED_FLOWS: Leaf = Leaf::v16(
+pub static INCLUDE_DENIED_FLOWS: Leaf = Leaf::new(
     "include-error-records",
     Kind::Flag,
     "Record first packets that policy or a limit refuses.",
 )
 .default("true");
 /// Whether session records are sent to the OpenTelemetry collector as logs.
-pub static EXPORT_AS_OTLP_LOGS: Leaf = Leaf::v16(
+pub static EXPORT_AS_OTLP_LOGS: Leaf = Leaf::new(
     "opentelemetry",
     Kind::Flag,
     "Send the records to the router's OpenTelemetry collector, as logs.",
@@ -98,8 +96,7 @@ pub static IPFIX_COLLECTOR: Branch = Branch::list(
         Item::Leaf(&TEMPLATE_REFRESH),
     ],
     "Receives session records as IPFIX.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// A syslog server that receives session records.
 pub static SYSLOG_COLLECTOR: Branch = Branch::list(
@@ -113,8 +110,7 @@ pub static SYSLOG_COLLECTOR: Branch = Branch::list(
         Item::Leaf(&FACILITY),
     ],
     "Receives session records as syslog messages.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The `session-records` container, which selects the records that all collectors receive.
 pub static SESSION_RECORDS: Branch = Branch::container(
@@ -125,5 +121,4 @@ pub static SESSION_RECORDS: Branch = Branch::container(
         Item::Leaf(&EXPORT_AS_OTLP_LOGS),
     ],
     "Selects the session records that collectors receive.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);

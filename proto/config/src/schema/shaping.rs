@@ -1,6 +1,5 @@
 //! Schema of an uplink's `shaping`, and of the priority and DSCP of a firewall rule.
 
-use types::ClusterVersion;
 use types::shaping::Priority;
 
 use super::{Branch, Item, Kind, Leaf};
@@ -14,26 +13,22 @@ impl Keyword for Priority {
     ];
 }
 
-const fn shaping_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).min_cluster_version(ClusterVersion::V17)
-}
-
 /// The rate to which traffic that leaves by an uplink is limited.
-pub static UPLOAD_RATE: Leaf = shaping_leaf(
+pub static UPLOAD_RATE: Leaf = Leaf::new(
     "upload-rate",
     Kind::BitRate,
     "The limit for traffic that leaves by this interface; set it a little below the line's rate.",
 );
 
 /// The rate to which traffic from an uplink is limited.
-pub static DOWNLOAD_RATE: Leaf = shaping_leaf(
+pub static DOWNLOAD_RATE: Leaf = Leaf::new(
     "download-rate",
     Kind::BitRate,
     "The limit for traffic that is forwarded from this interface; set it 5 to 10 % below the line's rate.",
 );
 
 /// The bytes that the line adds to each IP packet.
-pub static LINK_OVERHEAD: Leaf = shaping_leaf(
+pub static LINK_OVERHEAD: Leaf = Leaf::new(
     "overhead",
     Kind::number(0, 256),
     "What the line adds to each IP packet; by default 38, plus 4 on a VLAN and 8 with PPPoE.",
@@ -41,7 +36,7 @@ pub static LINK_OVERHEAD: Leaf = shaping_leaf(
 .unit("bytes");
 
 /// Whether the line carries packets in ATM cells.
-pub static ATM_FRAMING: Leaf = shaping_leaf(
+pub static ATM_FRAMING: Leaf = Leaf::new(
     "atm",
     Kind::Flag,
     "Whether the line carries packets in ATM cells, as ADSL does.",
@@ -58,11 +53,10 @@ pub static SHAPING: Branch = Branch::container(
         Item::Leaf(&ATM_FRAMING),
     ],
     "Limits the rates of an uplink, so that delay stays low under load and hosts get equal shares.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The priority that a firewall rule gives its sessions.
-pub static RULE_PRIORITY: Leaf = shaping_leaf(
+pub static RULE_PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::Choice(keywords::<Priority>),
     "The priority of an allow rule's sessions on a shaped uplink.",
@@ -70,7 +64,7 @@ pub static RULE_PRIORITY: Leaf = shaping_leaf(
 .default("normal");
 
 /// The DSCP that a firewall rule writes into the packets of its sessions.
-pub static RULE_DSCP: Leaf = shaping_leaf(
+pub static RULE_DSCP: Leaf = Leaf::new(
     "dscp",
     Kind::NumberOr {
         min: 0,

@@ -1,7 +1,5 @@
 //! Schema of the read-only SNMP agent.
 
-use types::ClusterVersion;
-
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
@@ -15,25 +13,21 @@ impl Keyword for SnmpAuthentication {
     ];
 }
 
-const fn snmp_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).min_cluster_version(ClusterVersion::V17)
-}
-
 /// The SNMPv2c community.
-pub static COMMUNITY: Leaf = snmp_leaf(
+pub static COMMUNITY: Leaf = Leaf::new(
     "v2c-community",
     Kind::Credential,
     "The SNMPv2c community, which pollers send unencrypted; without it, only SNMPv3 works.",
 );
 
 /// The value of `sysContact`.
-pub static CONTACT: Leaf = snmp_leaf("contact", Kind::Text, "The value of sysContact.");
+pub static CONTACT: Leaf = Leaf::new("contact", Kind::Text, "The value of sysContact.");
 
 /// The value of `sysLocation`.
-pub static LOCATION: Leaf = snmp_leaf("location", Kind::Text, "The value of sysLocation.");
+pub static LOCATION: Leaf = Leaf::new("location", Kind::Text, "The value of sysLocation.");
 
 /// The hash function of an SNMPv3 user.
-pub static AUTHENTICATION_PROTOCOL: Leaf = snmp_leaf(
+pub static AUTHENTICATION_PROTOCOL: Leaf = Leaf::new(
     "authentication-protocol",
     Kind::Choice(keywords::<SnmpAuthentication>),
     "The hash function that authenticates the user's messages.",
@@ -41,7 +35,7 @@ pub static AUTHENTICATION_PROTOCOL: Leaf = snmp_leaf(
 .default("sha-256");
 
 /// The authentication password of an SNMPv3 user.
-pub static AUTHENTICATION_PASSWORD: Leaf = snmp_leaf(
+pub static AUTHENTICATION_PASSWORD: Leaf = Leaf::new(
     "authentication-password",
     Kind::Credential,
     "The password for authentication, of at least 8 characters.",
@@ -49,7 +43,7 @@ pub static AUTHENTICATION_PASSWORD: Leaf = snmp_leaf(
 .required();
 
 /// The encryption password of an SNMPv3 user.
-pub static PRIVACY_PASSWORD: Leaf = snmp_leaf(
+pub static PRIVACY_PASSWORD: Leaf = Leaf::new(
     "privacy-password",
     Kind::Credential,
     "The password for encryption with AES-128, of at least 8 characters.",
@@ -67,8 +61,7 @@ pub static SNMP_USER: Branch = Branch::list(
         Item::Leaf(&PRIVACY_PASSWORD),
     ],
     "An SNMPv3 user, whose requests must be authenticated and encrypted.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);
 
 /// The SNMP agent.
 pub static SNMP: Branch = Branch::container(
@@ -80,5 +73,4 @@ pub static SNMP: Branch = Branch::container(
         Item::Branch(&SNMP_USER),
     ],
     "Read-only SNMP, which host-service snmp opens to pollers.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

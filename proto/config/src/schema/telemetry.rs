@@ -1,7 +1,5 @@
 //! Schema of the OpenTelemetry export.
 
-use types::ClusterVersion;
-
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
 use crate::valid::{OtlpCompression, OtlpProtocol};
@@ -18,7 +16,7 @@ pub static PROTOCOL: Leaf = Leaf::new(
 .default("http");
 
 /// The compression of OTLP export requests.
-pub static COMPRESSION: Leaf = Leaf::v16(
+pub static COMPRESSION: Leaf = Leaf::new(
     "compression",
     Kind::Choice(keywords::<OtlpCompression>),
     "Compression of requests.",
@@ -26,7 +24,7 @@ pub static COMPRESSION: Leaf = Leaf::v16(
 .default("none");
 
 /// The timeout after which an unanswered OTLP export request is retried.
-pub static TIMEOUT: Leaf = Leaf::v16(
+pub static TIMEOUT: Leaf = Leaf::new(
     "timeout",
     Kind::number(1, 60),
     "Time after which an unanswered request is retried.",
@@ -42,7 +40,7 @@ pub static EXPORT_LOGS: Leaf =
     signal_enabled_leaf("export-logs", "Whether to send events and session records.");
 
 const fn signal_enabled_leaf(name: &'static str, help: &'static str) -> Leaf {
-    Leaf::v16(name, Kind::Flag, help).default("true")
+    Leaf::new(name, Kind::Flag, help).default("true")
 }
 
 /// The interval between metric exports.
@@ -62,14 +60,14 @@ pub static CA_FILE: Leaf = Leaf::new(
 .default("/etc/ssl/certs/ca-certificates.crt");
 
 /// The file with the client certificate that a node presents to an HTTPS OTLP collector.
-pub static CERTIFICATE_FILE: Leaf = Leaf::v16(
+pub static CERTIFICATE_FILE: Leaf = Leaf::new(
     "client-certificate-file",
     Kind::Text,
     "The PEM file on each node with the certificate chain to present to an https collector.",
 );
 
 /// The file with the private key of the OTLP client certificate.
-pub static KEY_FILE: Leaf = Leaf::v16(
+pub static KEY_FILE: Leaf = Leaf::new(
     "client-key-file",
     Kind::Text,
     "The PEM file with the client certificate's key, if the certificate's file lacks it.",
@@ -96,8 +94,7 @@ pub static HEADER: Branch = Branch::list(
     &[&HEADER_NAME],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
     "An HTTP header or gRPC metadata entry of every request.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// Key of a `resource-attribute` entry: the attribute name.
 pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
@@ -116,8 +113,7 @@ pub static ATTRIBUTE: Branch = Branch::list(
     &[&ATTRIBUTE_NAME],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ATTRIBUTE_VALUE)],
     "An attribute of all telemetry. It replaces a built-in one of the same name.",
-)
-.min_cluster_version(ClusterVersion::V16);
+);
 
 /// The `opentelemetry` container: export to an OTLP collector.
 pub static OPENTELEMETRY: Branch = Branch::container(

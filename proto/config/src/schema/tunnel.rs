@@ -353,5 +353,4 @@ pub static TUNNEL: Branch = Branch::list(
         Item::Branch(&IPSEC),
     ],
     "A VPN that follows the active node; at most 64. Other settings name it like a network-interface.",
-)
-.min_cluster_version(ClusterVersion::V17);
+);

@@ -44,8 +44,6 @@ pub struct Api {
     pub peer_ack_timeout: Duration,
     /// Whether `/metrics` is served.
     pub prometheus_enabled: bool,
-    /// Whether a node that has a self-signed certificate of its own keeps serving it.
-    pub keeps_node_certificate: bool,
     /// Client prefixes that are exempt from per-address limits.
     pub trusted_prefixes: Vec<IpNet>,
     /// Web origins that may call the API, in addition to the nodes' own.

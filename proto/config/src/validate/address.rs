@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::ClusterVersion;
 
 use super::gateway::{check_on_link_gateway, is_host_prefix, is_link_local};
 use super::view::{Address, Interface, Node, Router};
@@ -190,11 +189,6 @@ fn check_per_node_addresses(
         let Some(subnet) = ipv4.filter(|it| done.insert(*it)) else {
             continue;
         };
-        findings.require_cluster_version(
-            ClusterVersion::V16,
-            address.block,
-            "no utility-ip-address",
-        );
         if of_other_half.contains(&subnet) {
             findings.error(address.block.leaf_problem(
                 &PER_NODE_IP_ADDRESS,

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use types::{ClusterVersion, MacAddr};
+use types::MacAddr;
 
 use super::view::{Device, Interface, Node, Router};
 use crate::findings::Findings;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    CUSTOM_VIRTUAL_MAC, DEVICE_INTERFACE, LINUX_DEVICE_NAME, NETWORK_INTERFACE, USE_PHYSICAL_MAC,
-    VLAN, VRID,
+    CUSTOM_VIRTUAL_MAC, LINUX_DEVICE_NAME, USE_PHYSICAL_MAC, VLAN, VRID,
 };
 
 pub(super) fn check_devices(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {
         check_unique_names(node, findings);
-        require_cluster_v16_for_vlan_tags(node, findings);
         for device in &node.devices {
             check_device(device, findings);
         }
@@ -67,13 +65,6 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
                 "name another device",
             ));
         }
-        if device
-            .vrid()
-            .is_some_and(|vrid| node.has_duplicate_vrid(vrid))
-        {
-            let feature = "one vrid on several ports";
-            findings.require_cluster_version(ClusterVersion::V16, device.block, feature);
-        }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
                 let reason =
@@ -107,16 +98,6 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
                     first.name
                 ),
             ));
-        }
-    }
-}
-
-/// Requires cluster version 16 for VLAN tags: older builds accept only the literal `vlan 0`, even on a disabled device.
-fn require_cluster_v16_for_vlan_tags(node: &Node<'_>, findings: &mut Findings) {
-    let devices = node.block.blocks(&DEVICE_INTERFACE);
-    for interface in devices.flat_map(|it| it.blocks(&NETWORK_INTERFACE)) {
-        if interface.leaf_values(&VLAN).any(|word| word.text != "0") {
-            findings.require_cluster_version(ClusterVersion::V16, interface, "VLAN tag");
         }
     }
 }

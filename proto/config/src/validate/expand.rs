@@ -4,8 +4,6 @@
 
 use std::collections::HashMap;
 
-use types::ClusterVersion;
-
 use super::{global_id, tunnel, view};
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
@@ -33,8 +31,8 @@ pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> 
     for router in authorities.flat_map(|it| it.child_blocks_mut(&ROUTER)) {
         let is_mirrored = copy_settings_between_nodes(router, findings);
         tunnel::add_tunnel_interfaces(router, findings);
-        global_id::assign_global_ids(router, findings);
-        add_default_redundancy_group(router, findings);
+        global_id::assign_global_ids(router);
+        add_default_redundancy_group(router);
         let (devices, mut interfaces) = counterpart_interface_maps(&view::router_view(router));
         // Entering a block copies it, so routes without a next hop are skipped.
         let routes = router
@@ -144,7 +142,7 @@ fn overlay_leaf(target: &mut Block, source: &Block, leaf: &'static Leaf) {
 }
 
 /// Puts all shared devices into one redundancy-group, unless the configuration lists the members itself.
-fn add_default_redundancy_group(router: &mut Block, findings: &mut Findings) {
+fn add_default_redundancy_group(router: &mut Block) {
     let groups: Vec<_> = router.blocks(&REDUNDANCY_GROUP).collect();
     let name = match groups.as_slice() {
         [] => router.key_values.clone(),
@@ -157,8 +155,6 @@ fn add_default_redundancy_group(router: &mut Block, findings: &mut Findings) {
         .map(|it| (node_and_name_keys(it.node, it.name), it.block.at))
         .collect();
     for (member, at) in members {
-        let feature = "derived redundancy-group members";
-        findings.require_cluster_version(ClusterVersion::V16, router, feature);
         router
             .child_or_insert(&REDUNDANCY_GROUP, &name, at)
             .child_or_insert(&MEMBER, &member, at);
@@ -207,7 +203,6 @@ fn copy_entries_for_peer_node(
         })
         .collect();
     for (entry, other) in missing {
-        findings.require_cluster_version(ClusterVersion::V16, &entry, "implied other half");
         let copy = parent.child_or_insert(list, other, entry.at);
         overlay_block(copy, &entry, |_| true);
         findings.record_block_copy(&entry, copy);

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::ClusterVersion;
 
 use super::address::unusable_address_reason;
 use super::service_route::has_address_family;
@@ -33,7 +32,6 @@ pub(super) fn check_on_link_gateway(
     gateway: IpAddr,
     findings: &mut Findings,
 ) {
-    findings.require_cluster_version(ClusterVersion::V17, block, "a gateway outside the subnet");
     let node = router.node(interface.node);
     let mut others = node.into_iter().flat_map(Node::interfaces);
     let holder = others.find(|it| it.name != interface.name && it.subnet_of(gateway).is_some());

@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use types::ClusterVersion;
-
 use super::view::{self, Device, Interface, Router};
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
@@ -36,7 +34,7 @@ fn device_name_for_global_id(router: &Router<'_>, device: &Device<'_>) -> String
 }
 
 /// Sets `global-id` on each network-interface of `router` that has none.
-pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
+pub(super) fn assign_global_ids(router: &mut Block) {
     let view = view::router_view(router);
     let seeds: HashMap<_, _> = view
         .devices()
@@ -51,11 +49,6 @@ pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
             let seed = seeds.get(&[name.clone(), device.key().to_owned()]);
             let interfaces = device.child_blocks_mut(&NETWORK_INTERFACE);
             for interface in interfaces.filter(|it| !it.has(&GLOBAL_INTERFACE_ID)) {
-                findings.require_cluster_version(
-                    ClusterVersion::V16,
-                    interface,
-                    "derived global-id",
-                );
                 if let Some((seed, vlan)) = seed.zip(interface.get_if_valid(&VLAN)) {
                     let (text, at) = (derive_global_id(seed, vlan).to_string(), interface.at);
                     interface.add_value(&GLOBAL_INTERFACE_ID, LocatedText { text, at });

@@ -1,18 +1,10 @@
 //! Validates device-interfaces of `type host`.
 
-use types::ClusterVersion;
-
 use super::view::{Device, Router, is_host};
 use crate::findings::Findings;
-use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, LINUX_DEVICE_NAME, VLAN};
+use crate::schema::interface::{GATEWAY, LINUX_DEVICE_NAME, VLAN};
 
 pub(super) fn check_host_interfaces(router: &Router<'_>, findings: &mut Findings) {
-    // Older builds refuse the type on a disabled device too.
-    let nodes = router.nodes.iter();
-    let blocks = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
-    for block in blocks.filter(|it| is_host(it)) {
-        findings.require_cluster_version(ClusterVersion::V16, block, "type host");
-    }
     for device in router.devices().filter(|it| is_host(it.block)) {
         check_device(device, findings);
     }

@@ -1,9 +1,7 @@
 //! Validates configured and generated adjacencies.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use types::ClusterVersion;
 use types::peering::MIN_WAYPOINT_PORT_COUNT;
 
 use super::view::{Interface, Router};
@@ -36,12 +34,6 @@ pub(super) struct PeerPath<'a> {
 }
 
 impl PeerPath<'_> {
-    /// Whether the peer's address is learned, or that of the local `interface` is leased.
-    fn has_changing_address(&self, interface: &Interface<'_>) -> bool {
-        let local = local_address_and_gateway(interface, self.remote);
-        self.remote.is_unspecified() || local.is_some_and(|(it, _)| it.is_unspecified())
-    }
-
     fn has_same_peer_and_address(&self, other: &Self) -> bool {
         (self.peer, self.remote) == (other.peer, other.remote)
     }
@@ -234,8 +226,6 @@ pub(super) fn check_peers(
     findings: &mut Findings,
 ) {
     let mut peers = Vec::new();
-    // For each peer, whether all its paths have a learned or leased address.
-    let mut paths_needing_version_17 = BTreeMap::new();
     for interface in router.interfaces() {
         let paths = peer_paths(routers, router, interface);
         let securities = || authority.blocks(&SECURITY_POLICY).map(Block::key);
@@ -255,8 +245,6 @@ pub(super) fn check_peers(
         }
         for path in &paths {
             check_path(router, interface, path, findings);
-            *paths_needing_version_17.entry(path.peer).or_insert(true) &=
-                path.has_changing_address(interface);
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
@@ -274,10 +262,6 @@ pub(super) fn check_peers(
     }
     let deliveries = router.block.blocks(&SERVICE_ROUTE);
     for named in deliveries.flat_map(|route| route.blocks(&SERVICE_ROUTE_PEER)) {
-        if paths_needing_version_17.get(named.key()) == Some(&true) {
-            let feature = "a peer without a path between fixed addresses";
-            findings.require_cluster_version(ClusterVersion::V17, named, feature);
-        }
         if !peers.contains(&named.key()) {
             let reason = "no network-interface of this router has a path to this peer";
             let next_step = "add an adjacency to it, or a neighborhood that both routers are in";
@@ -306,12 +290,6 @@ fn check_path(
     findings: &mut Findings,
 ) {
     let remote = path.remote;
-    // An older node refuses such an adjacency, but merely derives no such path from a neighborhood.
-    let is_configured = core::ptr::eq(path.defining_block.branch, &raw const ADJACENCY);
-    if is_configured && path.has_changing_address(interface) {
-        let feature = "a learned or leased address";
-        findings.require_cluster_version(ClusterVersion::V17, path.defining_block, feature);
-    }
     let (reason, next_step) = if path.peer == peering_name(router) {
         (
             "it names this router itself",

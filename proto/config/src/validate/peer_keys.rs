@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ipnet::IpNet;
-use types::ClusterVersion;
 
 use super::peer::{peer_paths, peering_name};
 use super::references::resolve_reference;
@@ -61,11 +60,6 @@ pub(super) fn check_peer_keys(authority: &Block, routers: &[Router<'_>], finding
         if route.has(&SHARED_NETWORK) && !is_shared {
             let reason = "it applies only to a route with a peer and use-learned-routes";
             findings.error(route.leaf_problem(&SHARED_NETWORK, reason, "add both, or delete it"));
-        }
-    }
-    for security in authority.blocks(&SECURITY_POLICY) {
-        if security.block(&PRE_SHARED_KEY).is_none() {
-            findings.require_cluster_version(ClusterVersion::V17, security, "no key");
         }
     }
     let has_key = |it: &&Router<'_>| it.block.has(&PRIVATE_KEY);

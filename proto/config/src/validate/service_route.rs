@@ -77,8 +77,6 @@ fn check_peers_beside_other_routes(routes: &[&Block], findings: &mut Findings) {
     let Some(first) = first.filter(|it| routes.len() > 1 || delivers_locally(it)) else {
         return;
     };
-    let feature = "a peer beside another route of its service";
-    findings.require_cluster_version(types::ClusterVersion::V17, first, feature);
     let priority = |route: &Block| route.get_if_valid::<u32>(&ROUTE_PRIORITY);
     for route in with_peers.filter(|it| priority(it) != priority(first)) {
         let reason = format!(
@@ -127,8 +125,6 @@ fn check_routes_sharing_a_service(routes: &[&Block], findings: &mut Findings) {
     let mut local = routes.iter().filter(|it| delivers_locally(it));
     let Some(first) = local.next() else { return };
     for route in local {
-        let feature = "several routes for one service";
-        findings.require_cluster_version(types::ClusterVersion::V16, route, feature);
         if !(has_next_hop_or_nat_target(first) && has_next_hop_or_nat_target(route)) {
             let reason = format!(
                 "service-route {} delivers this service already",

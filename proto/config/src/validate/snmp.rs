@@ -2,8 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use types::ClusterVersion;
-
 use super::host_service::host_service_entries;
 use super::view::Router;
 use crate::candidate::Block;
@@ -13,7 +11,6 @@ use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::host_service::HOST_SERVICE_ENABLED;
-use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::metrics::SYSTEM;
 use crate::schema::snmp::{
     AUTHENTICATION_PASSWORD, AUTHENTICATION_PROTOCOL, COMMUNITY, CONTACT, LOCATION,
@@ -39,17 +36,6 @@ fn snmp_host_services(interface: &Block) -> impl Iterator<Item = &Block> {
 }
 
 pub(super) fn check_snmp(router: &Router<'_>, findings: &mut Findings) {
-    // Older builds refuse the service type on a disabled device too.
-    let devices = router
-        .nodes
-        .iter()
-        .flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
-    for entry in devices
-        .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
-        .flat_map(snmp_host_services)
-    {
-        findings.require_cluster_version(ClusterVersion::V17, entry, "host-service snmp");
-    }
     let interfaces = router.nodes.iter().flat_map(super::view::Node::interfaces);
     let offered = interfaces
         .flat_map(|it| snmp_host_services(it.block))

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::ClusterVersion;
 
 use super::gateway::{check_on_link_gateway, is_link_local};
 use super::view::{Node, Router};
@@ -129,8 +128,6 @@ fn check_gateway_interfaces(
     next_hop: IpAddr,
     findings: &mut Findings,
 ) {
-    let feature = "next-hop with next-hop-interface";
-    findings.require_cluster_version(ClusterVersion::V17, route, feature);
     if route.is_true(&RECURSIVE_NEXT_HOP) {
         let reason = "next-hop-interface already says where the next-hop is";
         findings.error(route.leaf_problem(&RECURSIVE_NEXT_HOP, reason, "keep one of the two"));

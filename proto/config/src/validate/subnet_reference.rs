@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
 use ipnet::IpNet;
-use types::ClusterVersion;
 
 use super::references::resolve_reference;
 use super::service::matched_protocols_and_ports;
@@ -79,7 +78,6 @@ fn check_leaf(routers: &[Router<'_>], block: &Block, leaf: &'static Leaf, findin
         let Some(reference) = SubnetReference::read(word.text.trim_start_matches('!')) else {
             continue;
         };
-        findings.require_cluster_version(ClusterVersion::V17, block, "the subnet of an interface");
         let (name, nodes) = (
             reference.interface.as_str(),
             routers.iter().flat_map(|it| &it.nodes),

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use types::ClusterVersion;
-
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::Kind;
 use crate::schema::metrics::SYSTEM;
 use crate::schema::telemetry::{
     ATTRIBUTE, CERTIFICATE_FILE, ENDPOINT, HEADER, KEY_FILE, OPENTELEMETRY,
@@ -51,9 +48,6 @@ pub(super) fn check_telemetry(router: &Block, findings: &mut Findings) {
 }
 
 fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
-    if Kind::Origin.check(endpoint).is_err() {
-        findings.require_cluster_version(ClusterVersion::V16, block, "a path in the endpoint");
-    }
     for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
         if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
             let reason = format!("the exporter appends {suffix}");
@@ -74,8 +68,6 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     fn site_with_otlp_lines(lines: &[&str]) -> String {
         let prefix = "\nconfig authority router pair system opentelemetry ";
         [
@@ -86,16 +78,14 @@ mod tests {
     }
 
     #[test]
-    fn otlp_endpoint_with_a_path_needs_cluster_version_16() {
-        let needs = |line| {
-            crate::parse(&site_with_otlp_lines(&[line]))
-                .unwrap()
-                .first_setting_newer_than(ClusterVersion::V15)
-                .is_some()
-        };
-        assert!(!needs("endpoint http://192.0.2.50:4318"));
-        assert!(needs("endpoint http://192.0.2.50:4318/"));
-        assert!(needs("endpoint https://[2001:db8::1]/api/v1/otlp"));
+    fn otlp_endpoint_may_have_a_path() {
+        for line in [
+            "endpoint http://192.0.2.50:4318",
+            "endpoint http://192.0.2.50:4318/",
+            "endpoint https://[2001:db8::1]/api/v1/otlp",
+        ] {
+            crate::check(&site_with_otlp_lines(&[line])).unwrap();
+        }
     }
 
     #[test]

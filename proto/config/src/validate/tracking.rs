@@ -276,8 +276,6 @@ fn check_tracked_neighbour(
     match subnet {
         Some(subnet) => check_host_address(tracked, leaf, address, subnet, findings),
         None if interface_of_gateway(router, address).is_some_and(is_member) => {
-            let feature = "a gateway outside the subnet";
-            findings.require_cluster_version(types::ClusterVersion::V17, tracked, feature);
         }
         None if is_link_local(address) => findings.error(tracked.leaf_problem(
             leaf,

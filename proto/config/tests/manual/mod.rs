@@ -9,6 +9,7 @@ use config::schema::{
     Branch, CONFIG, ICMP_TIMEOUTS, Item, Leaf, Presence, SchemaEntry, TCP_TIMEOUTS, UDP_TIMEOUTS,
     walk,
 };
+use types::ClusterVersion;
 
 /// The environment variable that makes the test rewrite the manual page instead of comparing it.
 const UPDATE_MANUAL_ENV_VAR: &str = "TANDEM_UPDATE_MANUAL";
@@ -73,9 +74,10 @@ fn write_schema_outline(out: &mut String, branch: &Branch, depth: usize) {
 fn write_section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     writeln!(
         out,
-        "### {}\n\n{}",
+        "### {}\n\n{}{}",
         place.path.replace('<', "\\<"),
-        branch.help
+        branch.help,
+        version_note(branch.min_cluster_version)
     )
     .unwrap();
     let mut rows = String::new();
@@ -95,10 +97,8 @@ fn write_section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
         }
     }
     if !rows.is_empty() {
-        out.push_str(
-            "\n| Word | Values | Default | Unit | Disturbs | Cluster version | Meaning |\n",
-        );
-        out.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
+        out.push_str("\n| Word | Values | Default | Unit | Disturbs | Meaning |\n");
+        out.push_str("| --- | --- | --- | --- | --- | --- |\n");
         out.push_str(&rows);
     }
     out.push('\n');
@@ -111,14 +111,18 @@ fn write_leaf_row(out: &mut String, leaf: &Leaf, default: &str) {
     };
     writeln!(
         out,
-        "| `{}` | {} | {default} | {} | {disturbs} | {} | {} |",
+        "| `{}` | {} | {default} | {} | {disturbs} | {}{} |",
         leaf.name,
         leaf.kind.describe(),
         leaf.unit,
-        leaf.min_cluster_version,
         leaf.help.replace('<', "\\<"),
+        version_note(leaf.min_cluster_version),
     )
     .unwrap();
+}
+
+fn version_note(version: Option<ClusterVersion>) -> String {
+    version.map_or_default(|it| format!(" Needs cluster version {it}."))
 }
 
 fn write_timeout_table(out: &mut String) {

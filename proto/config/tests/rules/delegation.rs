@@ -1,7 +1,5 @@
 //! Validation of delegated subnets, and of references to the subnets of an interface.
 
-use types::ClusterVersion;
-
 use super::support::TestConfig;
 
 const DUAL_STACK: &str = include_str!("../../examples/dual-stack.conf");
@@ -107,11 +105,7 @@ fn subnet_that_hosts_may_never_get_has_a_warning() {
 }
 
 #[test]
-fn subnet_reference_in_an_older_setting_needs_version_17() {
+fn service_address_may_be_the_subnet_of_an_interface() {
     let site = TestConfig::baseline().with_line("authority service internet address subnet:lan");
     site.assert_valid();
-    let newer = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16);
-    assert_eq!(newer.unwrap().1, ClusterVersion::V17);
 }

@@ -46,15 +46,9 @@ fn global_ids_by_name(text: &str) -> BTreeMap<String, u16> {
 #[test]
 fn copied_node_settings_and_default_redundancy_group_equal_the_explicit_configuration() {
     let long = TestConfig::baseline().assert_valid();
-    assert_eq!(
-        site_with_copied_node_settings().assert_needs_cluster_v16("mirror"),
-        long
-    );
+    assert_eq!(site_with_copied_node_settings().assert_valid(), long);
     let ungrouped = TestConfig::baseline().without_lines_starting("R redundancy-group");
-    assert_eq!(
-        ungrouped.assert_needs_cluster_v16("derived redundancy-group"),
-        long
-    );
+    assert_eq!(ungrouped.assert_valid(), long);
     assert_eq!(
         ungrouped
             .with_line("R redundancy-group pair name pair")
@@ -69,18 +63,18 @@ fn copied_node_settings_and_default_redundancy_group_equal_the_explicit_configur
 }
 
 #[test]
-fn derived_global_ids_and_next_hops_need_cluster_version_16() {
+fn global_ids_and_next_hops_may_be_derived() {
     let id = "device-interface lan network-interface lan global-id";
     TestConfig::baseline()
         .without_lines_starting(&format!("A {id}"))
         .without_lines_starting(&format!("B {id}"))
-        .assert_needs_cluster_v16("derived global-id");
+        .assert_valid();
     TestConfig::baseline()
         .with_lines_replaced(
             "R service-route internet use",
             "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
         )
-        .assert_needs_cluster_v16("implied other half");
+        .assert_valid();
 }
 
 #[test]

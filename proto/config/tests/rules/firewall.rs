@@ -1,7 +1,6 @@
 //! Validation of firewall rules, assertions, and address and port sets.
 
 use config::valid::RuleAction;
-use types::ClusterVersion;
 
 use super::support::TestConfig;
 
@@ -37,11 +36,6 @@ fn firewall_rules_are_sorted_by_number() {
             .is_sorted()
     );
     assert_eq!(config::parse(&text).unwrap(), site.candidate());
-    let (_, version) = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16)
-        .unwrap();
-    assert_eq!(version, ClusterVersion::V17);
 }
 
 #[test]

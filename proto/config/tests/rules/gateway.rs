@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use config::Valid;
 use config::valid::{ForwardingMethod, StaticRouteTarget};
-use types::ClusterVersion;
 
 use super::support::TestConfig;
 
@@ -38,14 +37,6 @@ fn with_static_route(site: TestConfig, prefix: &str, gateway: &str) -> TestConfi
         .with_line(&format!("{route} next-hop-interface b wan node b"))
 }
 
-fn assert_needs_cluster_v17(site: &TestConfig) -> Valid {
-    let required = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16);
-    assert_eq!(required.map(|it| it.1), Some(ClusterVersion::V17));
-    site.validate().unwrap()
-}
-
 /// Whether a next hop of a service-route has `gateway`.
 fn uses_gateway(valid: &Valid, gateway: &str) -> bool {
     let mut routes = valid.router("pair").unwrap().service_routes.iter();
@@ -72,7 +63,7 @@ fn gateway_of_an_address_may_be_link_local_or_outside_the_subnet() {
             .with_line_on_both_nodes(&format!(
                 "{WAN_INTERFACE_PATH} address {address} gateway {gateway}"
             ));
-        let valid = assert_needs_cluster_v17(&site);
+        let valid = site.validate().unwrap();
         assert!(uses_gateway(&valid, gateway), "{address} via {gateway}");
     }
 }
@@ -80,15 +71,12 @@ fn gateway_of_an_address_may_be_link_local_or_outside_the_subnet() {
 #[test]
 fn gateway_outside_the_subnet_needs_gateway_on_link_unless_it_is_link_local() {
     let site = dual_stack_site().with_line("R service-route six next-hop a wan gateway-ip fe80::1");
-    assert!(uses_gateway(&assert_needs_cluster_v17(&site), "fe80::1"));
+    assert!(uses_gateway(&site.validate().unwrap(), "fe80::1"));
     let site =
         dual_stack_site().with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-ip 198.51.100.1"));
     site.assert_errors(&[(NEXT_HOP_GATEWAY_PATH, "it is in no subnet of wan")]);
     let site = site.with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-on-link true"));
-    assert!(uses_gateway(
-        &assert_needs_cluster_v17(&site),
-        "198.51.100.1"
-    ));
+    assert!(uses_gateway(&site.validate().unwrap(), "198.51.100.1"));
 }
 
 #[test]
@@ -99,10 +87,7 @@ fn dhcp_uplink_may_have_a_fixed_gateway() {
         .with_line_on_both_nodes(&format!("{WAN_INTERFACE_PATH} dhcp v4"))
         .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-ip 198.51.100.1"))
         .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-on-link true"));
-    assert!(uses_gateway(
-        &assert_needs_cluster_v17(&site),
-        "198.51.100.1"
-    ));
+    assert!(uses_gateway(&site.validate().unwrap(), "198.51.100.1"));
 }
 
 #[test]
@@ -128,8 +113,9 @@ fn static_route_with_an_interface_takes_any_gateway_on_its_link() {
         ("0.0.0.0/0", "198.51.100.1"),
         ("0.0.0.0/0", "203.0.113.9"),
     ] {
-        let valid =
-            assert_needs_cluster_v17(&with_static_route(dual_stack_site(), prefix, next_hop));
+        let valid = with_static_route(dual_stack_site(), prefix, next_hop)
+            .validate()
+            .unwrap();
         let routes = &valid.router("pair").unwrap().static_routes;
         let StaticRouteTarget::Gateway { gateway, via } = &routes.first().unwrap().target else {
             panic!("{routes:?}");
@@ -157,7 +143,7 @@ fn gateway_outside_the_subnet_can_be_tracked_if_one_interface_uses_it() {
     let track = "redundancy-group pair track";
     let site = || with_static_route(dual_stack_site(), "::/0", "fe80::1");
     let tracked = || site().with_line(&format!("R {track} fe80::1 weight 50"));
-    assert_needs_cluster_v17(&tracked());
+    tracked().validate().unwrap();
     let lan = "device-interface lan network-interface lan address 2001:db8:1::1";
     tracked()
         .with_line_on_both_nodes(&format!("{lan} prefix-length 64"))
@@ -181,7 +167,7 @@ fn failback_needs_a_next_hop_and_has_a_default_delay() {
         " service-route internet failback",
         "it needs a route with a next-hop",
     )]);
-    let valid = assert_needs_cluster_v17(&dual_stack_site().with_line(line));
+    let valid = dual_stack_site().with_line(line).validate().unwrap();
     let routes = valid.router("pair").unwrap().service_routes.iter();
     let delays: Vec<_> = routes.map(|it| it.options.failback_delay).collect();
     assert_eq!(delays, [Some(Duration::from_secs(10)), None]);

@@ -28,7 +28,7 @@ fn host_service_of_an_address_is_listed_before_that_of_its_interface() {
         "host-service ssh access-policy lan permission allow",
         "address 192.0.2.1 host-service ssh enabled false",
     ]);
-    let valid = site.assert_needs_cluster_v16("host-service");
+    let valid = site.assert_valid();
     let services =
         &valid.routers()[0].nodes[0].device_interfaces[0].network_interfaces[0].host_services;
     let shape: Vec<_> = services
@@ -76,7 +76,7 @@ fn unusable_router_advertisements_are_refused() {
             "address 2001:db8::1 prefix-length 64",
         ])
     };
-    enabled().assert_needs_cluster_v16("router-advertisement");
+    enabled().assert_valid();
     for (option, reason) in [
         ("router-lifetime 30", "expire between"),
         ("valid-lifetime 3600", "exceeds valid-lifetime"),
@@ -103,7 +103,7 @@ fn host_interfaces_with_the_same_name_must_match_on_both_nodes() {
     assert_rejected(&bare(), "Linux needs an address");
     let site =
         || bare().with_line_on_both_nodes(&format!("{HOST_VETH_ADDRESS_PATH} gateway 198.18.9.2"));
-    let valid = site().assert_needs_cluster_v16("linux");
+    let valid = site().assert_valid();
     let [a, b] = [0, 1].map(|node| &valid.routers()[0].nodes[node].device_interfaces[2]);
     assert_eq!((a, a.host_veth_name.as_deref()), (b, Some("host0")));
     assert_rejected(

@@ -1,7 +1,5 @@
 //! Validation of the mDNS relay.
 
-use types::ClusterVersion;
-
 use super::support::TestConfig;
 
 const LAN_MDNS_RELAY_LINE: &str = "device-interface lan network-interface lan mdns-relay home";
@@ -17,12 +15,9 @@ fn assert_warning_on_both_nodes(site: &TestConfig, interface: &str, reason: &str
 }
 
 #[test]
-fn mdns_relay_needs_version_17_and_the_same_groups_on_both_nodes() {
+fn mdns_relay_needs_the_same_groups_on_both_nodes() {
     let site = TestConfig::baseline().with_line_on_both_nodes(LAN_MDNS_RELAY_LINE);
-    let newer = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16);
-    assert_eq!(newer.unwrap().1, ClusterVersion::V17);
+    site.validate().unwrap();
     let one_sided = TestConfig::baseline().with_line(&format!("A {LAN_MDNS_RELAY_LINE}"));
     assert!(one_sided.validate().is_err());
 }

@@ -20,8 +20,7 @@ fn multicast_site(lines: &str) -> TestConfig {
 
 #[test]
 fn igmp_proxy_needs_neither_a_service_route_nor_frr() {
-    let valid =
-        multicast_site("igmp interface b wan upstream true").assert_needs_cluster_v16("igmp");
+    let valid = multicast_site("igmp interface b wan upstream true").assert_valid();
     assert!(valid.routers()[0].protocols.is_none());
 }
 

@@ -183,7 +183,7 @@ fn ineffective_route_weights_priorities_and_probes_are_rejected() {
 }
 
 #[test]
-fn second_route_for_a_service_needs_cluster_version_16() {
+fn service_may_have_a_second_route() {
     let mut site = TestConfig::baseline().without_lines_starting("R service-route internet");
     for name in ["one", "two"] {
         for line in [
@@ -194,11 +194,11 @@ fn second_route_for_a_service_needs_cluster_version_16() {
             site = site.with_line(&format!("R service-route {name} {line}"));
         }
     }
-    site.assert_needs_cluster_v16("several routes");
+    site.assert_valid();
 }
 
 #[test]
-fn nat_rules_are_sorted_and_need_cluster_version_17() {
+fn nat_rules_are_sorted_by_number() {
     let site = nat_site(
         "R nat-rule 20 action source-nat; R nat-rule 20 egress-interface wan; R nat-rule 20 to-address 203.0.113.1;
         R nat-rule 5 action redirect; R nat-rule 5 destination-port 53; R nat-rule 5 tenant lan;
@@ -211,10 +211,6 @@ fn nat_rules_are_sorted_and_need_cluster_version_17() {
         .map(|it| it.number)
         .collect();
     assert_eq!(numbers, [5, 20]);
-    let newer = site
-        .candidate()
-        .first_setting_newer_than(types::ClusterVersion::V16);
-    assert!(newer.unwrap().0.contains("nat-rule"));
 }
 
 #[test]

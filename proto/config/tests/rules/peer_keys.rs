@@ -2,7 +2,6 @@
 
 use config::key_pair::PrivateKey;
 use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
-use types::ClusterVersion;
 
 /// A hub with paths to the peers `b1` and `b2`, and a security without a key.
 const HUB: &str = "name lab
@@ -163,13 +162,4 @@ fn private_key_appears_in_no_output() {
     assert!(!valid.contains(&secret) && !valid.contains("9, 9, 9"));
     let problems = config::check(&text.replace(&secret, &secret[..40])).unwrap_err();
     assert!(!format!("{problems:?}").contains(&secret[..40]));
-}
-
-#[test]
-fn key_pairs_and_a_security_without_a_key_need_cluster_version_17() {
-    for text in [hub_with_keys_and(&[]), hub_with(&[])] {
-        let candidate = config::parse(&text).unwrap();
-        let newer = candidate.first_setting_newer_than(ClusterVersion::V16);
-        assert_eq!(newer.map(|(_, it)| it), Some(ClusterVersion::V17));
-    }
 }

@@ -2,7 +2,6 @@
 
 use config::Valid;
 use config::valid::ForwardingMethod;
-use types::ClusterVersion;
 
 use crate::rules::support::TestConfig;
 
@@ -28,16 +27,6 @@ fn with_next_hops(site: TestConfig) -> TestConfig {
         .with_line("R service-route internet next-hop b wan gateway-ip 203.0.113.10")
 }
 
-fn assert_needs_cluster_v17(site: &TestConfig) -> Valid {
-    let newer = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16);
-    let (setting, version) = newer.unwrap();
-    assert!(setting.contains("a peer beside another route"), "{setting}");
-    assert_eq!(version, ClusterVersion::V17);
-    site.assert_valid()
-}
-
 fn describe_routes(valid: &Valid) -> Vec<String> {
     let routes = valid.router("pair").unwrap().service_routes.iter();
     let described = routes.map(|route| {
@@ -57,11 +46,11 @@ fn describe_routes(valid: &Valid) -> Vec<String> {
 fn one_route_may_have_peers_and_a_local_method() {
     let site = site_with_two_peers().with_line("R service-route internet peer east peer east");
     assert_eq!(
-        describe_routes(&assert_needs_cluster_v17(&site)),
+        describe_routes(&site.assert_valid()),
         ["internet: fib at 100", "internet: peer east at 100"]
     );
     assert_eq!(
-        describe_routes(&assert_needs_cluster_v17(&with_next_hops(site))),
+        describe_routes(&with_next_hops(site).assert_valid()),
         ["internet: next-hop at 100", "internet: peer east at 100"]
     );
 }
@@ -72,7 +61,7 @@ fn priorities_order_peers_and_local_routes() {
         .with_line("R service-route east priority 20")
         .with_line("R service-route internet priority 10");
     assert_eq!(
-        describe_routes(&assert_needs_cluster_v17(&site)),
+        describe_routes(&site.assert_valid()),
         ["east: peer east at 20", "internet: fib at 10"]
     );
 }
@@ -88,7 +77,7 @@ fn priority_is_rejected_where_it_orders_nothing() {
 #[test]
 fn routes_with_peers_need_one_priority() {
     let site = with_peer_route(with_peer_route(site_with_two_peers(), "east"), "west");
-    assert_needs_cluster_v17(&site);
+    site.assert_valid();
     site.with_line("R service-route west priority 20")
         .assert_errors(&[(" service-route west", "with another priority")]);
 }

@@ -1,7 +1,5 @@
 //! Validation of the SNMP agent.
 
-use types::ClusterVersion;
-
 use super::support::TestConfig;
 
 const COMMUNITY_LINE: &str = "R system snmp v2c-community lab-community";
@@ -11,7 +9,7 @@ fn with_host_service() -> TestConfig {
 }
 
 #[test]
-fn snmp_needs_credentials_a_host_service_and_version_17() {
+fn snmp_needs_credentials_and_a_host_service() {
     let path = " node a device-interface lan network-interface lan host-service snmp";
     with_host_service().assert_errors(&[(path, "neither a community nor a user")]);
     TestConfig::baseline()
@@ -19,10 +17,6 @@ fn snmp_needs_credentials_a_host_service_and_version_17() {
         .assert_warnings(&[(" system snmp", "no interface offers SNMP")]);
     let site = with_host_service().with_line(COMMUNITY_LINE);
     assert!(!format!("{:?}", site.assert_valid().routers()).contains("lab-community"));
-    let newer = site
-        .candidate()
-        .first_setting_newer_than(ClusterVersion::V16);
-    assert_eq!(newer.unwrap().1, ClusterVersion::V17);
 }
 
 #[test]

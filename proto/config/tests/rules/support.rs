@@ -78,17 +78,6 @@ impl TestConfig {
             .with_line(&format!("B {line}"))
     }
 
-    /// Asserts that the site is valid, and needs cluster version 16 because of `feature`.
-    pub(crate) fn assert_needs_cluster_v16(&self, feature: &str) -> Valid {
-        let (setting, version) = self
-            .candidate()
-            .first_setting_newer_than(types::ClusterVersion::V15)
-            .unwrap();
-        assert!(setting.contains(feature), "{setting}");
-        assert_eq!(version, types::ClusterVersion::V16);
-        self.assert_valid()
-    }
-
     /// Replaces the lines that begin with `start` by `line`.
     pub(crate) fn with_lines_replaced(self, start: &str, line: &str) -> Self {
         self.without_lines_starting(start).with_line(line)

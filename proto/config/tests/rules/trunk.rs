@@ -33,8 +33,8 @@ fn assert_error_on_both_nodes(site: &TestConfig, path: &str, reason: &str) {
 
 #[test]
 fn vrrp_advertisements_use_the_configured_or_lowest_usable_vlan() {
-    let advertised = |site: TestConfig, feature| {
-        site.assert_needs_cluster_v16(feature).routers()[0].nodes[1].device_interfaces[0]
+    let advertised = |site: TestConfig| {
+        site.assert_valid().routers()[0].nodes[1].device_interfaces[0]
             .vrrp_advertising_interface()
             .unwrap()
             .vlan
@@ -51,13 +51,10 @@ fn vrrp_advertisements_use_the_configured_or_lowest_usable_vlan() {
                 "B {GUEST_INTERFACE_PATH} address 198.18.0.1 utility-ip-address 198.18.0.3"
             ))
     };
-    assert_eq!(advertised(tagged(), "VLAN tag"), VlanId(40));
-    assert_eq!(advertised(usable(), "VLAN tag"), VlanId(30));
+    assert_eq!(advertised(tagged()), VlanId(40));
+    assert_eq!(advertised(usable()), VlanId(30));
     assert_eq!(
-        advertised(
-            usable().with_line_on_both_nodes("device-interface lan vrrp vlan 40"),
-            "vrrp vlan"
-        ),
+        advertised(usable().with_line_on_both_nodes("device-interface lan vrrp vlan 40")),
         VlanId(40)
     );
     for (vlan, reason) in [(30, "no source address"), (31, "no network-interface")] {
@@ -106,7 +103,7 @@ fn vlan_tags_must_match_on_both_nodes() {
 #[test]
 fn group_needs_one_member_with_a_vrrp_source_address() {
     let site = without_per_node_ip(TestConfig::baseline(), "wan", "203.0.113.1");
-    let valid = site.assert_needs_cluster_v16("no utility-ip-address");
+    let valid = site.assert_valid();
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[1].vrrp_advertising_interface(),
         None
@@ -118,7 +115,7 @@ fn group_needs_one_member_with_a_vrrp_source_address() {
 #[test]
 fn virtual_address_may_be_outside_the_subnet_of_the_per_node_address() {
     for length in [24, 30, 31, 32] {
-        TestConfig::baseline().with_line_on_both_nodes(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_needs_cluster_v16("no utility-ip-address");
+        TestConfig::baseline().with_line_on_both_nodes(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_valid();
     }
 }
 
@@ -134,7 +131,7 @@ fn shared_interfaces_with_a_repeated_vrid_are_paired_by_name() {
             .any(|it| it.reason.contains("none with this name and vrid"))
     );
     half.with_lines_replaced(&format!("B {vrid}"), &format!("B {vrid} 10"))
-        .assert_needs_cluster_v16("one vrid on several ports");
+        .assert_valid();
 }
 
 #[test]
@@ -145,7 +142,7 @@ fn enforced_mss_is_a_number_or_a_keyword() {
         ("1400", EnforcedMss::Bytes(1400)),
         ("automatic", EnforcedMss::Automatic),
     ] {
-        let valid = site(value).assert_needs_cluster_v16("enforced-mss");
+        let valid = site(value).assert_valid();
         assert_eq!(
             valid.routers()[0].nodes[0].device_interfaces[1].network_interfaces[0].enforced_mss,
             mss

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use config::valid::{
     Ipv6Lease, LeasedAddress, NetworkInterface, PppoeSession, Router, UplinkLeases,
 };
-use types::{ClusterVersion, EnforcedMss, Giid, MacAddr};
+use types::{EnforcedMss, Giid, MacAddr};
 
 use super::support::TestConfig;
 
@@ -57,12 +57,6 @@ fn pppoe_lowers_the_default_mtu_and_clamps_the_mss() {
     assert_eq!(
         settings(&["mtu 1500", "enforced-mss disabled"]),
         (1500, EnforcedMss::Disabled)
-    );
-    let candidate = pppoe_site(&[]).candidate();
-    assert!(
-        candidate
-            .first_setting_newer_than(ClusterVersion::V16)
-            .is_some()
     );
 }
 
