@@ -1,23 +1,33 @@
 //! The configuration schema: branches, leaves, value types and defaults.
 //!
 //! Parser, validation, help and manual all read these tables, so they stay consistent. The schema has only leaves that
-//! are implemented.
+//! are implemented. Each module declares its part with the macros of `declare.rs`, which also generate the structs of
+//! [`valid`](crate::valid).
 //!
 //! ```text
 //! branch  config > authority > router <name> > node <name> > …      a container, or a list with keys
 //! leaf    … > vrrp > vrid                                            one value, or several
 //! ```
 
-use types::ClusterVersion;
+#![allow(
+    clippy::doc_markdown,
+    rustdoc::bare_urls,
+    rustdoc::invalid_html_tags,
+    reason = "the doc comments of settings are help text for operators"
+)]
 
 use core::fmt;
+
+use types::ClusterVersion;
+
+#[macro_use]
+mod declare;
 
 pub mod access;
 pub mod alarm;
 pub mod api;
 pub mod authority;
 pub mod bgp;
-pub mod condition;
 pub mod delegation;
 pub mod dhcp;
 pub mod dhcp_client;
@@ -27,7 +37,6 @@ pub mod host;
 pub mod host_service;
 pub mod interface;
 pub mod kind;
-pub mod mdns;
 pub mod metrics;
 pub mod multicast;
 pub mod nat;
@@ -36,18 +45,19 @@ pub mod ospf;
 pub mod peer;
 pub mod peer_keys;
 pub mod policy;
+pub mod redundancy;
 pub mod router;
 pub mod router_advertisement;
 pub mod routing;
-pub mod service_path;
+pub mod service_route;
 pub mod session_records;
-pub mod sessions;
 pub mod shaping;
 pub mod snmp;
 pub mod telemetry;
 pub mod tunnel;
 pub mod uplink;
 
+use authority::AUTHORITY;
 pub use kind::term::ConditionValueKind;
 pub use kind::{InvalidValue, Kind};
 
@@ -94,28 +104,8 @@ pub struct Branch {
 }
 
 impl Branch {
-    const fn container(name: &'static str, items: &'static [Item], help: &'static str) -> Self {
-        Self::list(name, &[], items, help)
-    }
-
-    const fn list(
-        name: &'static str,
-        keys: &'static [&'static Leaf],
-        items: &'static [Item],
-        help: &'static str,
-    ) -> Self {
-        Self {
-            name,
-            keys,
-            items,
-            min_cluster_version: None,
-            help,
-        }
-    }
-
-    const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
-        self.min_cluster_version = Some(version);
-        self
+    const fn as_item(&'static self) -> Item {
+        Item::Branch(self)
     }
 
     /// Whether this branch is one of `branches`, which are compared by identity.
@@ -164,32 +154,13 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// Creates an optional leaf that can be changed without disruption.
-    const fn new(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self {
-            name,
-            kind,
-            cardinality: Presence::Optional,
-            unit: "",
-            change_impact: ChangeImpact::None,
-            min_cluster_version: None,
-            help,
-        }
+    const fn as_item(&'static self) -> Item {
+        Item::Leaf(self)
     }
 
-    /// Creates an optional leaf whose change can affect sessions.
-    const fn new_affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).change_impact(ChangeImpact::Flow)
-    }
-
-    /// Creates an optional leaf whose change can disrupt an interface.
-    const fn new_affecting_interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).change_impact(ChangeImpact::Interface)
-    }
-
-    /// Creates an optional leaf whose change can cause a failover.
-    const fn new_causing_failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).change_impact(ChangeImpact::Failover)
+    const fn help(mut self, help: &'static str) -> Self {
+        self.help = help;
+        self
     }
 
     const fn required(mut self) -> Self {
@@ -202,23 +173,17 @@ impl Leaf {
         self
     }
 
-    const fn default_with_unit(self, value: &'static str, unit: &'static str) -> Self {
-        self.default(value).unit(unit)
-    }
-
-    const fn with_at_least_one_value(mut self) -> Self {
+    const fn at_least_one(mut self) -> Self {
         self.cardinality = Presence::AtLeastOne;
         self
     }
 
-    /// Makes the leaf take zero or more values.
-    #[must_use]
-    pub const fn with_multiple_values(mut self) -> Self {
+    const fn repeatable(mut self) -> Self {
         self.cardinality = Presence::Any;
         self
     }
 
-    const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
+    const fn since(mut self, version: ClusterVersion) -> Self {
         self.min_cluster_version = Some(version);
         self
     }
@@ -228,8 +193,8 @@ impl Leaf {
         self
     }
 
-    const fn change_impact(mut self, disturbs: ChangeImpact) -> Self {
-        self.change_impact = disturbs;
+    const fn disturbs(mut self, impact: ChangeImpact) -> Self {
+        self.change_impact = impact;
         self
     }
 
@@ -298,18 +263,15 @@ impl fmt::Display for ChangeImpact {
 }
 
 /// A comment on a list entry. Unlike a `#` comment, it is a setting, which forms and JSON have too.
-pub static DESCRIPTION: Leaf = Leaf::new(
-    "description",
-    Kind::Text,
-    "A comment that 'show config' prints.",
-);
+pub static DESCRIPTION: Leaf =
+    declare::leaf("description", Kind::Text).help("A comment that 'show config' prints.");
 
-/// The root of the schema.
-pub static CONFIG: Branch = Branch::container(
-    "config",
-    &[Item::Branch(&authority::AUTHORITY)],
-    "The configuration that all members share.",
-);
+branches! {
+    /// The configuration that all members share.
+    CONFIG = container("config") {
+        AUTHORITY;
+    }
+}
 
 /// Idle timeouts of a protocol, for traffic that no session-type matches.
 #[derive(Debug)]

@@ -133,7 +133,7 @@ fn mac_with_colons(text: &str) -> Option<String> {
 }
 
 /// Converts a decimal `number` between units. `None` unless the result is a whole number.
-fn convert_unit(number: &str, from: &str, to: &str) -> Option<u64> {
+pub(crate) fn convert_unit(number: &str, from: &str, to: &str) -> Option<u64> {
     let (multiplier, divisor) = UNIT_FACTORS
         .iter()
         .find_map(|units| {

@@ -3,97 +3,96 @@
 //! Only [`Candidate::validate`](crate::Candidate::validate) makes a [`Valid`], so consumers need not check
 //! again. The structs in here are for reading: fields are public, literals are not possible outside this
 //! crate.
+//!
+//! The sections are declared in [`schema`](crate::schema). The modules here add the types of derived values, and methods.
 
-mod access;
-mod api;
-mod authority;
 mod delegation;
 mod dhcp;
-mod dhcp_client;
 mod dns;
 mod firewall;
-mod host_service;
 mod interface;
 mod ipv6_lease;
 mod lease;
 mod monitoring;
-mod multicast;
-mod nat;
-mod peer;
 mod peer_keys;
 mod routed_block;
 mod router;
-mod router_advertisement;
-mod routing;
-mod service_path;
-mod session_records;
-mod shaping;
-mod snmp;
+mod secret;
 mod subnet_reference;
-mod telemetry;
 mod tunnel;
 mod uplink;
 
 use crate::problem::Problem;
 
-pub use access::{Access, ApiKey, PasswordPolicy, Role, User};
-pub use api::{Api, Graph, MetricsReport, WebSocketReplication};
-pub use authority::{
+pub use crate::schema::access::{Access, ApiKey, PasswordPolicy, Role, User};
+pub use crate::schema::alarm::{AlarmSuppressionRule, MatchAllOrAny, Monitoring};
+pub use crate::schema::api::{Api, Graph, MetricsReport, WebSocketReplication};
+pub use crate::schema::authority::{
     AccessPolicy, AccessSource, Authority, DefaultAccess, IdleTimeouts, Permission, PortRange,
     ProtocolPortMatch, Service, ServicePolicy, SessionType, SessionTypes, SourceNatMode, Tenant,
     TenantMember, TransportProtocol, TransportStateEnforcement,
 };
-pub use delegation::{DelegatedSubnet, SubnetFault};
-pub use dhcp::{
-    BootClientType, DhcpAssignment, DhcpClientIdentity, DhcpOptions, DhcpPool, DhcpRelay, DhcpRole,
-    DhcpServer,
+pub use crate::schema::bgp::{Bgp, BgpNeighbor, GracefulRestartMode};
+pub use crate::schema::delegation::DelegatedSubnet;
+pub use crate::schema::dhcp::{BootClientType, DhcpAssignment, DhcpOptions, DhcpPool, DhcpServer};
+pub use crate::schema::dhcp_client::DhcpClient;
+pub use crate::schema::dns::DnsOverrides;
+pub use crate::schema::firewall::{
+    AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, PortSet,
+    RateLimitScope, ReachabilityAssertion, RuleAction,
 };
-pub use dhcp_client::DhcpClient;
-pub(crate) use dns::name_and_parent_domains;
-pub use dns::{DnsDomain, DnsOverrides, DnsRecord};
-pub use firewall::{
-    AddressMatch, AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, Host,
-    IcmpType, IpProtocol, Negatable, PortMatch, PortSet, RateLimitScope, ReachabilityAssertion,
-    RuleAction,
-};
-pub use host_service::{HostService, HostServiceType};
-pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
-pub use lease::{LeasedAddress, LeasedRoutes};
-pub use monitoring::{AlarmSuppressionRule, MatchAllOrAny, MetricsRetentionProfile, Monitoring};
-pub use multicast::{IgmpMldInterface, Pim, PimInterface, is_multicast_prefix};
-pub use nat::{
+pub use crate::schema::host::Host;
+pub use crate::schema::host_service::{HostService, HostServiceType};
+pub use crate::schema::interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
+pub use crate::schema::metrics::MetricsRetentionProfile;
+pub use crate::schema::multicast::{IgmpMldInterface, Pim, PimInterface, is_multicast_prefix};
+pub use crate::schema::nat::{
     BidirectionalNat, NatAction, NatPool, NatRule, PoolEntry, PoolPortAllocation, SourcePortMode,
 };
-pub use peer::{
+pub use crate::schema::node::{Node, SessionProcessorCount};
+pub use crate::schema::ospf::{
+    Ospf, OspfAuthentication, OspfInterface, OspfNetworkType, OspfVersion,
+};
+pub use crate::schema::peer::{
     Adjacency, LostSessionDetection, PathFailoverMode, PathPolicy, PathQualityLimits,
-    PeerSecurityPolicy, Secret,
+    PeerSecurityPolicy,
 };
-pub use peer_keys::Peer;
-pub use router::{
-    Bfd, ForwardingMethod, NextHop, Node, NodeInterface, RedundancyGroup, RedundancyGroupMember,
-    RevertPolicy, RevertSettings, Router, ServiceRoute, SessionProcessorCount,
-    StandbyFloodForwarding, StaticRoute, StaticRouteTarget, TrackedCondition, TrackedHost,
+pub use crate::schema::peer_keys::Peer;
+pub use crate::schema::policy::{BgpPathAttributes, PolicyStatement};
+pub use crate::schema::redundancy::{
+    Bfd, RedundancyGroup, RedundancyGroupMember, RevertPolicy, RevertSettings,
+    StandbyFloodForwarding, TrackedCondition, TrackedHost,
 };
-pub use router_advertisement::{RouterAdvertisement, RouterPreference};
-pub use service_path::{
-    FailOnAllOrAnyHost, ProbeProfile, ReachabilityDetection, ServiceRouteOptions,
+pub use crate::schema::router::Router;
+pub use crate::schema::router_advertisement::{RouterAdvertisement, RouterPreference};
+pub use crate::schema::routing::{
+    Redistribution, RouteSource, RoutingPlacement, RoutingProtocols, StaticRoute, StaticRouteTarget,
 };
-pub use session_records::{RecordCollector, RecordFormat, RecordTransport, SessionRecords};
-pub use shaping::Shaping;
-pub use snmp::{Snmp, SnmpAuthentication, SnmpUser};
+pub use crate::schema::service_route::{
+    FailOnAllOrAnyHost, ForwardingMethod, NextHop, ProbeProfile, ReachabilityDetection,
+    ServiceRoute, ServiceRouteOptions,
+};
+pub use crate::schema::session_records::{
+    RecordCollector, RecordFormat, RecordTransport, SessionRecords,
+};
+pub use crate::schema::shaping::Shaping;
+pub use crate::schema::snmp::{Snmp, SnmpAuthentication, SnmpUser};
+pub use crate::schema::telemetry::{Collector, OtlpCompression, OtlpProtocol};
+pub use crate::schema::tunnel::{Ipsec, Tunnel, WireGuard, WireGuardPeer};
+pub use crate::schema::uplink::{Ipv6AddressMode, Ipv6Client, Pppoe};
+
+pub use delegation::SubnetFault;
+pub use dhcp::{DhcpClientIdentity, DhcpRelay, DhcpRole};
+pub(crate) use dns::name_and_parent_domains;
+pub use dns::{DnsDomain, DnsRecord};
+pub use firewall::{AddressMatch, IcmpType, IpProtocol, Negatable, PortMatch};
+pub use lease::{LeasedAddress, LeasedRoutes};
+pub use router::NodeInterface;
+pub use secret::Secret;
 pub use subnet_reference::SubnetReference;
 pub(crate) use subnet_reference::as_slaac_subnet;
-pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
-pub use tunnel::{
-    Der, Ipsec, IpsecAuthentication, Tunnel, TunnelHost, TunnelProtocol, WireGuard, WireGuardPeer,
-};
-pub use uplink::{Ipv6AddressMode, Ipv6Client, Ipv6Lease, Pppoe, PppoeSession, UplinkLeases};
-
-pub use routing::{
-    Bgp, BgpNeighbor, BgpPathAttributes, GracefulRestartMode, Ospf, OspfAuthentication,
-    OspfInterface, OspfNetworkType, OspfVersion, PolicyStatement, Redistribution, RouteSource,
-    RoutingPlacement, RoutingProtocols,
-};
+pub use tunnel::{Der, IpsecAuthentication, TunnelHost, TunnelProtocol};
+pub use uplink::{Ipv6Lease, PppoeSession, UplinkLeases};
 
 /// A complete configuration that has passed validation.
 #[derive(Clone, Debug, Eq, PartialEq)]

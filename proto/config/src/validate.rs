@@ -5,7 +5,6 @@
 
 mod access;
 mod address;
-mod build;
 mod delegation;
 mod device;
 mod dhcp;
@@ -27,7 +26,7 @@ mod nat;
 mod nat_rule;
 mod node;
 mod pair;
-mod peer;
+pub(crate) mod peer;
 mod peer_keys;
 mod port_forward;
 mod protocols;
@@ -46,10 +45,10 @@ mod subnet_reference;
 mod telemetry;
 mod tenant;
 mod tracking;
-mod tunnel;
+pub(crate) mod tunnel;
 mod tunnel_ports;
 mod uplink;
-mod view;
+pub(crate) mod view;
 mod vrrp;
 mod wellformed;
 
@@ -59,7 +58,7 @@ use crate::candidate::{Block, Candidate};
 use crate::findings::Findings;
 use crate::problem::{Problem, Problems};
 use crate::schema::authority::AUTHORITY;
-use crate::valid::Valid;
+use crate::valid::{Authority, Router, Valid};
 
 /// Parses and validates configuration text, and reports all errors at once.
 ///
@@ -133,11 +132,31 @@ impl Candidate {
         if refused {
             return (None, problems);
         }
-        match build::build_valid(authority, &routers, problems.listed().to_vec()) {
+        match build_valid(authority, &routers, problems.listed().to_vec()) {
             Ok(valid) => (Some(valid), problems),
             Err(problem) => (None, Problems::from(vec![problem])),
         }
     }
+}
+
+fn build_valid(
+    authority: &Block,
+    routers: &[view::Router<'_>],
+    warnings: Vec<Problem>,
+) -> Result<Valid, Problem> {
+    let build_router = |view: &view::Router<'_>| {
+        let mut router = Router::from_block(view.block, authority, view, routers)?;
+        router.resolve_subnet_hosts();
+        Ok(router)
+    };
+    Ok(Valid {
+        authority: Authority::from_block(authority)?,
+        routers: routers
+            .iter()
+            .map(build_router)
+            .collect::<Result<_, Problem>>()?,
+        warnings,
+    })
 }
 
 /// Checks the constraints between the values of the whole configuration.

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use types::retention::{format_duration, parse_duration};
 use types::stat::Metric;
-use types::{EnforcedMss, MacAddr, Name};
+use types::{EnforcedMss, Giid, MacAddr, Name, VlanId, Vrid};
 
 use crate::candidate::{Block, LocatedText};
 use crate::keyword::{self, Keyword};
@@ -16,7 +16,7 @@ use crate::schema::kind::term::ParseCondition;
 use crate::schema::{Branch, InvalidValue, Kind, Leaf, Presence};
 use crate::secrets::mask_if_secret;
 use crate::text::{self, excerpt};
-use crate::valid::{AccessSource, AddressMatch, Negatable, PortMatch, SubnetReference};
+use crate::valid::{AccessSource, AddressMatch, Negatable, PortMatch, Secret, SubnetReference};
 
 /// The maximum number of known names searched for a spelling suggestion, to bound the time per error.
 const MAX_SUGGESTION_CANDIDATES: usize = 1_000;
@@ -32,6 +32,66 @@ const MAX_NAMES_IN_ERROR_MESSAGE: usize = 10;
 pub(crate) trait Value: Sized {
     /// Parses `text`; `None` if it is not a value of this type.
     fn read(text: &str) -> Option<Self>;
+
+    /// Like `read`, for types whose notation depends on the kind or unit of `leaf`.
+    fn read_for(_leaf: &Leaf, text: &str) -> Option<Self> {
+        Self::read(text)
+    }
+}
+
+/// A type that is read from a container, a group or one entry of a list.
+pub(crate) trait Section: Sized {
+    fn read_section(block: &Block) -> Result<Self, Problem>;
+}
+
+/// A plain value stands for the key of a list entry.
+impl<T: Value> Section for T {
+    fn read_section(entry: &Block) -> Result<Self, Problem> {
+        let no_key = || entry.block_problem("it has no key", "see its help");
+        entry.get(entry.branch.keys.first().ok_or_else(no_key)?)
+    }
+}
+
+/// The type of a declared field that is read from a [`Leaf`] or a [`Branch`].
+pub(crate) trait Field<I>: Sized {
+    fn read_field(block: &Block, item: &'static I) -> Result<Self, Problem>;
+}
+
+impl<T: Value> Field<Leaf> for T {
+    fn read_field(block: &Block, leaf: &'static Leaf) -> Result<Self, Problem> {
+        block.get(leaf)
+    }
+}
+
+impl<T: Value> Field<Leaf> for Option<T> {
+    fn read_field(block: &Block, leaf: &'static Leaf) -> Result<Self, Problem> {
+        let word = block.first_value(leaf);
+        word.map(|it| block.parse_word(leaf, it)).transpose()
+    }
+}
+
+impl<T: Value> Field<Leaf> for Vec<T> {
+    fn read_field(block: &Block, leaf: &'static Leaf) -> Result<Self, Problem> {
+        block.get_all(leaf)
+    }
+}
+
+impl<T: Section> Field<Branch> for T {
+    fn read_field(block: &Block, container: &'static Branch) -> Result<Self, Problem> {
+        T::read_section(block.child_or_self(container))
+    }
+}
+
+impl<T: Section> Field<Branch> for Option<T> {
+    fn read_field(block: &Block, container: &'static Branch) -> Result<Self, Problem> {
+        block.block(container).map(T::read_section).transpose()
+    }
+}
+
+impl<T: Section> Field<Branch> for Vec<T> {
+    fn read_field(block: &Block, list: &'static Branch) -> Result<Self, Problem> {
+        block.map_blocks(list, T::read_section)
+    }
 }
 
 impl Block {
@@ -45,21 +105,16 @@ impl Block {
     pub(crate) fn find<T: Value>(&self, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
         match (self.first_value(leaf), leaf.default_value()) {
             (Some(word), _) => self.parse_word(leaf, word).map(Some),
-            (None, Some(default)) => T::read(default)
+            (None, Some(default)) => T::read_for(leaf, default)
                 .map(Some)
                 .ok_or_else(|| self.missing_leaf_problem(leaf)),
             (None, None) => Ok(None),
         }
     }
 
-    /// The configured or default value of `leaf`, which is a number of seconds, as a `Duration`.
-    pub(crate) fn get_seconds(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
-        self.get(leaf).map(Duration::from_secs)
-    }
-
-    /// The configured or default value of `leaf`, which is a number of milliseconds, as a `Duration`.
-    pub(crate) fn get_millis(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
-        self.get(leaf).map(Duration::from_millis)
+    /// Reads a leaf or a branch as its declared type.
+    pub(crate) fn field<T: Field<I>, I>(&self, item: &'static I) -> Result<T, Problem> {
+        T::read_field(self, item)
     }
 
     /// Applies `build` to each entry of `list`, and stops at the first error.
@@ -71,13 +126,55 @@ impl Block {
         self.blocks(list).map(build).collect()
     }
 
-    /// The value of `leaf` in each entry of `list`.
-    pub(crate) fn value_in_each_entry<T: Value>(
+    /// Like `map_blocks`, for the entries whose `flag` has the value `wanted`.
+    pub(crate) fn map_blocks_where<T>(
+        &self,
+        list: &'static Branch,
+        flag: &'static Leaf,
+        wanted: bool,
+        build: impl Fn(&Self) -> Result<T, Problem>,
+    ) -> Result<Vec<T>, Problem> {
+        let mut all = Vec::new();
+        for entry in self.blocks(list) {
+            if entry.get::<bool>(flag)? == wanted {
+                all.push(build(entry)?);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The key of each entry of `list`, with its value of `leaf`.
+    pub(crate) fn pairs<K: Value, V: Field<Leaf>, C: FromIterator<(K, V)>>(
         &self,
         list: &'static Branch,
         leaf: &'static Leaf,
-    ) -> Result<Vec<T>, Problem> {
-        self.map_blocks(list, |entry| entry.get(leaf))
+    ) -> Result<C, Problem> {
+        let pair = |entry: &Self| Ok((Section::read_section(entry)?, entry.field(leaf)?));
+        self.blocks(list).map(pair).collect()
+    }
+
+    pub(crate) fn named_entry(&self, list: &'static Branch, name: &str) -> Option<&Self> {
+        self.entry(list, &[name.into()])
+    }
+
+    /// The entry that `leaf` names in the `list` of `parent`.
+    pub(crate) fn referenced_entry<'a>(
+        &self,
+        leaf: &'static Leaf,
+        parent: &'a Self,
+        list: &'static Branch,
+    ) -> Result<&'a Self, Problem> {
+        let entry = parent.named_entry(list, &self.get::<String>(leaf)?);
+        entry.ok_or_else(|| self.missing_leaf_problem(leaf))
+    }
+
+    /// The child `container`, if it is present and its `flag` is true.
+    pub(crate) fn enabled_block(
+        &self,
+        container: &'static Branch,
+        flag: &'static Leaf,
+    ) -> Option<&Self> {
+        self.block(container).filter(|it| it.is_true(flag))
     }
 
     /// The child `container`, or `self` if it is absent. `self` has none of the container's leaves, so reading them
@@ -124,7 +221,7 @@ impl Block {
         };
         leaf.kind
             .check(&word.text)
-            .and_then(|()| T::read(&word.text).ok_or_else(fault))
+            .and_then(|()| T::read_for(leaf, &word.text).ok_or_else(fault))
             .map_err(|fault| self.invalid_value_problem(leaf, word, fault))
     }
 
@@ -302,18 +399,43 @@ impl Value for String {
     }
 }
 
-/// A percentage, stored in hundredths of a percent.
-pub(crate) struct BasisPoints(pub(crate) u16);
-
-impl Value for BasisPoints {
+impl Value for Secret {
     fn read(text: &str) -> Option<Self> {
-        text::parse_percentage(text).map(Self)
+        Some(Self(text.to_owned()))
+    }
+}
+
+impl Value for Giid {
+    fn read(text: &str) -> Option<Self> {
+        text.parse().ok().map(Self)
+    }
+}
+
+impl Value for VlanId {
+    fn read(text: &str) -> Option<Self> {
+        text.parse().ok().map(Self)
+    }
+}
+
+impl Value for Vrid {
+    fn read(text: &str) -> Option<Self> {
+        Self::new(text.parse().ok()?)
     }
 }
 
 impl Value for Duration {
     fn read(text: &str) -> Option<Self> {
         parse_duration(text)
+    }
+
+    /// A number is in the leaf's unit, or in seconds if it has none.
+    fn read_for(leaf: &Leaf, text: &str) -> Option<Self> {
+        match (leaf.kind, leaf.unit) {
+            (Kind::Duration, _) => parse_duration(text),
+            (_, "ms") => text.parse().ok().map(Self::from_millis),
+            (_, "") => text.parse().ok().map(Self::from_secs),
+            (_, unit) => crate::spelling::convert_unit(text, unit, "s").map(Self::from_secs),
+        }
     }
 }
 
@@ -393,4 +515,25 @@ macro_rules! parsed {
     };
 }
 
-parsed! { bool u8 u16 u32 u64 IpAddr Ipv4Addr std::net::Ipv6Addr MacAddr }
+parsed! { bool IpAddr Ipv4Addr std::net::Ipv6Addr MacAddr }
+
+/// Implements `Value` for integers. A bit rate is read in bits per second, and a percentage in hundredths of a percent.
+macro_rules! integers {
+    ($($type:ty)*) => {
+        $(impl Value for $type {
+            fn read(text: &str) -> Option<Self> {
+                text.parse().ok()
+            }
+
+            fn read_for(leaf: &Leaf, text: &str) -> Option<Self> {
+                match leaf.kind {
+                    Kind::BitRate => parse_bit_rate(text)?.try_into().ok(),
+                    Kind::Percentage => text::parse_percentage(text)?.try_into().ok(),
+                    _ => text.parse().ok(),
+                }
+            }
+        })*
+    };
+}
+
+integers! { u8 u16 u32 u64 usize }

@@ -2,9 +2,10 @@
 //! service stays, disabled, so that their addresses remain private.
 
 use config::schema::authority::{ACCESS_POLICY, SERVICE_POLICY_REF};
-use config::schema::interface::NEIGHBORHOOD;
-use config::schema::peer::{ADJACENCY, INTERFACE_SECURITY_POLICY, NAME_KNOWN_TO_PEERS};
-use config::schema::peer_keys::{PRIVATE_KEY, SHARED_NETWORK};
+use config::schema::interface::INTERFACE_SECURITY_POLICY;
+use config::schema::peer::{ADJACENCY, NEIGHBORHOOD};
+use config::schema::router::{NAME_KNOWN_TO_PEERS, PRIVATE_KEY};
+use config::schema::service_route::SHARED_NETWORK;
 use types::Name;
 
 use super::editor::Editor;

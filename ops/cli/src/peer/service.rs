@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 
-use config::schema::authority::{ACCESS_POLICY, SERVICE_ADDRESS, TENANT};
-use config::schema::peer::{ADJACENCY, INTERFACE_SECURITY_POLICY, SERVICE_SECURITY_POLICY};
-use config::schema::router::SERVICE_NAME;
+use config::schema::authority::{ACCESS_POLICY, SERVICE_ADDRESS, SERVICE_SECURITY_POLICY, TENANT};
+use config::schema::interface::INTERFACE_SECURITY_POLICY;
+use config::schema::peer::ADJACENCY;
+use config::schema::service_route::SERVICE_NAME;
 use config::valid::Service;
 use ipnet::IpNet;
 use types::Name;

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Edit, Path};
 use crate::candidate::{Block, Candidate};
-use crate::schema::{Branch, Item, Kind, Leaf, access, bgp, ospf, peer, peer_keys, snmp, tunnel};
+use crate::schema::{
+    Branch, Item, Kind, Leaf, access, bgp, ospf, peer, peer_keys, router, snmp, tunnel,
+};
 
 /// The lists whose entries log in to the router or connect to it.
 static ACCOUNTS: [&Branch; 4] = [
@@ -17,7 +19,7 @@ static ACCOUNTS: [&Branch; 4] = [
 static LINK_KEYS: [&Leaf; 7] = [
     &tunnel::WIREGUARD_PRIVATE_KEY,
     &tunnel::IPSEC_PRE_SHARED_KEY,
-    &peer_keys::PRIVATE_KEY,
+    &router::PRIVATE_KEY,
     &peer_keys::PEER_PUBLIC_KEY,
     &bgp::PASSWORD,
     &ospf::PASSWORD,

@@ -1,164 +1,138 @@
-//! Schema of users, roles and API keys.
+//! Users, roles and API keys.
 
+use core::time::Duration;
+
+use types::Name;
 use types::access::Capability;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
+use super::declare::{choice, leaf, number};
+use super::{DESCRIPTION, Kind};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::Secret;
 
-/// A permission that a role grants.
-pub static CAPABILITY: Leaf = Leaf::new(
-    "capability",
-    Kind::Choice(keywords::<Capability>),
-    "A permission in addition to reading state; repeat the line for several.",
-)
-.with_at_least_one_value();
+section! {
+    /// Users, their keys, and the rules for passwords.
+    #[non_exhaustive]
+    pub struct Access(block);
 
-/// Key of a `resource` entry: a configuration path.
-pub static WRITABLE_SUBTREE_PATH: Leaf = Leaf::new(
-    "id",
-    Kind::Path,
-    "A path of the configuration with slashes between its words, such as /authority/tenant, and all below it.",
-);
+    /// Who may manage the routers.
+    ACCESS_SETTINGS = group() {
+        ACCESS;
+        PASSWORD_POLICY => password_policy: PasswordPolicy;
+    }
 
-/// A configuration subtree to which a role's write access is limited.
-pub static WRITABLE_CONFIG_SUBTREE: Branch = Branch::list(
-    "resource",
-    &[&WRITABLE_SUBTREE_PATH],
-    &[Item::Leaf(&DESCRIPTION)],
-    "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
-);
+    /// Access control.
+    ACCESS = container("access-management") {
+        ROLE;
+        USER;
+        API_KEY => api_keys: Vec<ApiKey>;
+    }
 
-/// A named set of permissions.
-pub static ROLE: Branch = Branch::list(
-    "role",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&CAPABILITY),
-        Item::Branch(&WRITABLE_CONFIG_SUBTREE),
-    ],
-    "A named set of permissions.",
-);
+    derived {
+        /// The configured users. If there are none, any client that can open a node's Unix socket has full access.
+        users: Vec<User> = read_users(block.child_or_self(&ACCESS))?;
+    }
+}
 
-/// Key of a user's `role` entry: the role name.
-pub static USER_ROLE_NAME: Leaf =
-    Leaf::new("name", Kind::Reference("role"), "The name of the role.");
+section! {
+    /// A set of permissions that can be assigned to users.
+    #[non_exhaustive]
+    pub struct Role(block);
 
-/// A role assigned to a user.
-pub static USER_ROLE: Branch = Branch::list(
-    "role",
-    &[&USER_ROLE_NAME],
-    &[Item::Leaf(&DESCRIPTION)],
-    "A role that the user has; without any, the user may only read state.",
-);
+    /// A named set of permissions.
+    ROLE = list("role") {
+        NAME;
+        DESCRIPTION;
+        /// A permission in addition to reading state; repeat the line for several.
+        CAPABILITY = choice::<Capability>("capability").at_least_one() => capabilities: Vec<Capability>;
+        WRITABLE_CONFIG_SUBTREE => writable_config_paths: Vec<String>;
+    }
+}
 
-/// The Unix account that authenticates as this user.
-pub static UID: Leaf = Leaf::new(
-    "uid",
-    Kind::number(0, 4_294_967_294),
-    "The Unix account on the nodes that authenticates as this user without a password.",
-);
+section! {
+    /// A configured operator account, with its credentials and roles.
+    #[non_exhaustive]
+    pub struct User(block, access: &Block);
 
-/// The Argon2id hash of a user's password.
-pub static PASSWORD_HASH: Leaf = Leaf::new(
-    "password-hash",
-    Kind::Hash("$argon2id$"),
-    "Made by 'set password USER' in the shell.",
-);
+    /// An operator. Once a user exists, only configured users, root and the account that runs the node have access.
+    USER = list("user") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// The Unix account on the nodes that authenticates as this user without a password.
+        UID = number("uid", 0, 4_294_967_294) => uid: Option<u32>;
+        /// Made by 'set password USER' in the shell.
+        PASSWORD_HASH = leaf("password-hash", Kind::Hash("$argon2id$")) => password_hash: Option<Secret>;
+        USER_ROLE;
+    }
 
-/// An operator account.
-pub static USER: Branch = Branch::list(
-    "user",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&UID),
-        Item::Leaf(&PASSWORD_HASH),
-        Item::Branch(&USER_ROLE),
-    ],
-    "An operator. Once a user exists, only configured users, root and the account that runs the node have access.",
-);
+    derived {
+        /// The user's roles, whose permissions add up.
+        roles: Vec<Role> = roles_of(block, access)?;
+    }
+}
 
-/// A permission of an API key.
-pub static API_KEY_SCOPE: Leaf = Leaf::new(
-    "scope",
-    Kind::Choice(keywords::<Capability>),
-    "A permission of the key; repeat the line for several.",
-)
-.with_at_least_one_value();
+branches! {
+    /// A part of the configuration that config-write is confined to; without any, it holds for the whole.
+    WRITABLE_CONFIG_SUBTREE = list("resource") {
+        /// A path of the configuration with slashes between its words, such as /authority/tenant, and all below it.
+        WRITABLE_SUBTREE_PATH = leaf("id", Kind::Path);
+        DESCRIPTION;
+    }
 
-/// The user on whose behalf an API key acts.
-pub static API_KEY_USER: Leaf = Leaf::new(
-    "user",
-    Kind::Reference("user"),
-    "The user for whom it acts: it may do what both its scopes and the user's roles allow.",
-)
-.required();
+    /// A role that the user has; without any, the user may only read state.
+    USER_ROLE = list("role") {
+        /// The name of the role.
+        USER_ROLE_NAME = leaf("name", Kind::Reference("role"));
+        DESCRIPTION;
+    }
+}
 
-/// The SHA-256 hash of an API key.
-pub static API_KEY_HASH: Leaf = Leaf::new(
-    "key-hash",
-    Kind::Hash("sha256:"),
-    "Made by 'create api-key NAME' in the shell, which shows the key once.",
-)
-.required();
+section! {
+    /// An API key, with which a program authenticates instead of a password.
+    #[non_exhaustive]
+    pub struct ApiKey(block);
 
-/// An API key, with which programs authenticate.
-pub static API_KEY: Branch = Branch::list(
-    "api-key",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&API_KEY_USER),
-        Item::Leaf(&API_KEY_SCOPE),
-        Item::Leaf(&API_KEY_HASH),
-    ],
-    "A credential for programs.",
-);
+    /// A credential for programs.
+    API_KEY = list("api-key") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// The user for whom it acts: it may do what both its scopes and the user's roles allow.
+        API_KEY_USER = leaf("user", Kind::Reference("user")).required() => user: Name;
+        /// A permission of the key; repeat the line for several.
+        API_KEY_SCOPE = choice::<Capability>("scope").at_least_one() => scopes: Vec<Capability>;
+        /// Made by 'create api-key NAME' in the shell, which shows the key once.
+        API_KEY_HASH = leaf("key-hash", Kind::Hash("sha256:")).required() => hash: Secret;
+    }
+}
 
-/// The `access-management` container: roles, users and API keys.
-pub static ACCESS: Branch = Branch::container(
-    "access-management",
-    &[
-        Item::Branch(&ROLE),
-        Item::Branch(&USER),
-        Item::Branch(&API_KEY),
-    ],
-    "Access control.",
-);
+section! {
+    /// Lockout rules against password guessing.
+    #[derive(Copy)]
+    #[non_exhaustive]
+    pub struct PasswordPolicy(block);
 
-/// The number of consecutive wrong passwords that locks a user out.
-pub static LOCKOUT_ATTEMPTS: Leaf = Leaf::new(
-    "deny",
-    Kind::number(1, 65_535),
-    "Consecutive wrong passwords after which a node locks the user out.",
-)
-.default("6");
+    /// Password length and lockout rules.
+    PASSWORD_POLICY = container("password-policy") {
+        /// Consecutive wrong passwords after which a node locks the user out.
+        LOCKOUT_ATTEMPTS = number("deny", 1, 65_535).default("6") => max_failed_logins: u16;
+        /// Duration of the lockout.
+        LOCKOUT_DURATION = number("unlock-time", 1, 86_400).default("1800").unit("s") => lockout_duration: Duration;
+        /// Minimum length that 'set password' accepts.
+        MIN_PASSWORD_LENGTH = number("minimum-length", 8, 1_024).default("9");
+    }
+}
 
-/// How long a user stays locked out.
-pub static LOCKOUT_DURATION: Leaf = Leaf::new(
-    "unlock-time",
-    Kind::number(1, 86_400),
-    "Duration of the lockout.",
-)
-.default_with_unit("1800", "s");
+fn read_users(access: &Block) -> Result<Vec<User>, Problem> {
+    access.map_blocks(&USER, |it| User::from_block(it, access))
+}
 
-/// The minimum password length.
-pub static MIN_PASSWORD_LENGTH: Leaf = Leaf::new(
-    "minimum-length",
-    Kind::number(8, 1_024),
-    "Minimum length that 'set password' accepts.",
-)
-.default("9");
-
-/// Password length and lockout rules.
-pub static PASSWORD_POLICY: Branch = Branch::container(
-    "password-policy",
-    &[
-        Item::Leaf(&LOCKOUT_ATTEMPTS),
-        Item::Leaf(&LOCKOUT_DURATION),
-        Item::Leaf(&MIN_PASSWORD_LENGTH),
-    ],
-    "Password length and lockout rules.",
-);
+fn roles_of(user: &Block, access: &Block) -> Result<Vec<Role>, Problem> {
+    let is_assigned = |role: &&Block| user.blocks(&USER_ROLE).any(|it| it.key() == role.key());
+    access
+        .blocks(&ROLE)
+        .filter(is_assigned)
+        .map(Role::from_block)
+        .collect()
+}

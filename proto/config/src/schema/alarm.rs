@@ -1,11 +1,16 @@
-//! Schema of session processor alarm thresholds and alarm shelving.
+//! Alarm thresholds and alarm shelving.
 
-use types::alarm::{Category, Severity};
+use types::Name;
+use types::alarm::{Category, Severity, Thresholds};
+use types::retention::Retention;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
-use crate::valid::MatchAllOrAny;
+use super::declare::{choice, leaf, number};
+use super::metrics::{retention_profiles_of, retention_tiers_of};
+use super::{DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::MetricsRetentionProfile;
 
 const THRESHOLD_WINDOW_RANGE: Kind = Kind::Number {
     min: 5,
@@ -13,125 +18,89 @@ const THRESHOLD_WINDOW_RANGE: Kind = Kind::Number {
     step: 5,
 };
 
-/// The CPU utilization at which the overload alarm is raised.
-pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
-    "alarm-trigger-threshold",
-    Kind::number(0, 100),
-    "Average CPU utilization of the node's session processors at which the alarm triggers.",
-)
-.default_with_unit("85", "%");
+section! {
+    /// A router's alarm thresholds and metric retention.
+    #[non_exhaustive]
+    pub struct Monitoring(block, authority: &Block);
 
-/// How long utilization must stay high before the overload alarm is raised.
-pub static TRIGGER_WINDOW: Leaf = Leaf::new(
-    "alarm-trigger-waiting-window",
-    THRESHOLD_WINDOW_RANGE,
-    "How long utilization must stay at or above the trigger threshold to raise the alarm.",
-)
-.default_with_unit("180", "s");
+    /// Thresholds of the session processor overload alarms.
+    OVERLOAD_ALARM_THRESHOLDS = container("service-area-alarm-threshold-profile") {
+        /// Average CPU utilization of the node's session processors at which the alarm triggers.
+        TRIGGER_THRESHOLD = number("alarm-trigger-threshold", 0, 100).default("85").unit("%");
+        /// How long utilization must stay at or above the trigger threshold to raise the alarm.
+        TRIGGER_WINDOW = leaf("alarm-trigger-waiting-window", THRESHOLD_WINDOW_RANGE).default("180").unit("s");
+        /// Average utilization at which the alarm clears; below alarm-trigger-threshold.
+        CLEAR_THRESHOLD = number("alarm-clear-threshold", 0, 100).default("70").unit("%");
+        /// How long utilization must stay at or below the clear threshold to clear the alarm.
+        CLEAR_WINDOW = leaf("alarm-clear-waiting-window", THRESHOLD_WINDOW_RANGE).default("180").unit("s");
+        /// Utilization at which the busiest of several session processors raises its own alarm, with the same windows;
+        /// an average hides one large flow.
+        BUSIEST_THREAD_CPU_THRESHOLD = number("max-thread-trigger-threshold", 0, 100).default("95").unit("%");
+    }
 
-/// The CPU utilization at which the overload alarm clears.
-pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
-    "alarm-clear-threshold",
-    Kind::number(0, 100),
-    "Average utilization at which the alarm clears; below alarm-trigger-threshold.",
-)
-.default_with_unit("70", "%");
+    derived {
+        /// Alarm thresholds for the average utilization of a node's session processors.
+        average_load_thresholds: Thresholds = thresholds(block, &TRIGGER_THRESHOLD)?;
+        /// Alarm thresholds for the utilization of the busiest session processor.
+        busiest_thread_thresholds: Thresholds = thresholds(block, &BUSIEST_THREAD_CPU_THRESHOLD)?;
+        /// The enabled metric retention tiers, the finest first.
+        retention_tiers: Vec<Retention> = retention_tiers_of(block)?;
+        /// Profiles of metrics that are retained beyond the short tier.
+        profiles: Vec<MetricsRetentionProfile> = retention_profiles_of(block, authority)?;
+    }
+}
 
-/// How long utilization must stay low before the overload alarm clears.
-pub static CLEAR_WINDOW: Leaf = Leaf::new(
-    "alarm-clear-waiting-window",
-    THRESHOLD_WINDOW_RANGE,
-    "How long utilization must stay at or below the clear threshold to clear the alarm.",
-)
-.default_with_unit("180", "s");
+fn thresholds(router: &Block, trigger: &'static Leaf) -> Result<Thresholds, Problem> {
+    let profile = router.child_or_self(&OVERLOAD_ALARM_THRESHOLDS);
+    Ok(Thresholds {
+        trigger_percent: profile.get(trigger)?,
+        trigger_after: profile.get(&TRIGGER_WINDOW)?,
+        clear_percent: profile.get(&CLEAR_THRESHOLD)?,
+        clear_after: profile.get(&CLEAR_WINDOW)?,
+    })
+}
 
-/// The CPU utilization at which a single session processor raises an overload alarm.
-pub static BUSIEST_THREAD_CPU_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default_with_unit("95", "%");
+branches! {
+    /// Hides alarms that need no action.
+    ALARM_SUPPRESSION = container("alarm-shelving") {
+        ALARM_SUPPRESSION_RULE;
+    }
+}
 
-/// Thresholds of the session processor overload alarms.
-pub static OVERLOAD_ALARM_THRESHOLDS: Branch = Branch::container(
-    "service-area-alarm-threshold-profile",
-    &[
-        Item::Leaf(&TRIGGER_THRESHOLD),
-        Item::Leaf(&TRIGGER_WINDOW),
-        Item::Leaf(&CLEAR_THRESHOLD),
-        Item::Leaf(&CLEAR_WINDOW),
-        Item::Leaf(&BUSIEST_THREAD_CPU_THRESHOLD),
-    ],
-    "Thresholds of the session processor overload alarms.",
-);
+section! {
+    /// A rule that shelves (hides) matching alarms. It has at least one criterion.
+    #[non_exhaustive]
+    pub struct AlarmSuppressionRule(block);
 
-/// Shelves (hides) alarms by category.
-pub static CATEGORY: Leaf = Leaf::new(
-    "category",
-    Kind::Choice(keywords::<Category>),
-    "Alarms of this category.",
-);
+    /// Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.
+    ALARM_SUPPRESSION_RULE = list("shelf") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Alarms of this category.
+        CATEGORY = choice::<Category>("category") => category: Option<Category>;
+        /// Alarms of this severity.
+        SEVERITY = choice::<Severity>("severity") => severity: Option<Severity>;
+        /// Alarms whose source is this node.
+        NODE_NAME = leaf("node-name", Kind::Name) => node: Option<Name>;
+        /// Alarms whose node name matches.
+        NODE_NAME_REGEX = leaf("node-name-regex", Kind::Pattern) => node_pattern: Option<String>;
+        /// Alarms of this router.
+        ROUTER_NAME = leaf("router-name", Kind::Name) => router: Option<Name>;
+        /// Alarms whose router name matches.
+        ROUTER_NAME_REGEX = leaf("router-name-regex", Kind::Pattern) => router_pattern: Option<String>;
+        /// Alarms whose message matches.
+        MESSAGE_REGEX = leaf("message-regex", Kind::Pattern) => message_pattern: Option<String>;
+        /// Whether an alarm must match all criteria of the shelf or any of them.
+        MATCH_ALL_OR_ANY = choice::<MatchAllOrAny>("match-type").default("all") => match_all_or_any: MatchAllOrAny;
+    }
+}
 
-/// Shelves (hides) alarms by severity.
-pub static SEVERITY: Leaf = Leaf::new(
-    "severity",
-    Kind::Choice(keywords::<Severity>),
-    "Alarms of this severity.",
-);
-
-/// Shelves (hides) the alarms of one node.
-pub static NODE_NAME: Leaf =
-    Leaf::new("node-name", Kind::Name, "Alarms whose source is this node.");
-
-/// Shelves (hides) the alarms of one router.
-pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of this router.");
-
-/// Shelves (hides) alarms whose node name matches a regular expression.
-pub static NODE_NAME_REGEX: Leaf = Leaf::new(
-    "node-name-regex",
-    Kind::Pattern,
-    "Alarms whose node name matches.",
-);
-
-/// Shelves (hides) alarms whose router name matches a regular expression.
-pub static ROUTER_NAME_REGEX: Leaf = Leaf::new(
-    "router-name-regex",
-    Kind::Pattern,
-    "Alarms whose router name matches.",
-);
-
-/// Shelves (hides) alarms whose message matches a regular expression.
-pub static MESSAGE_REGEX: Leaf = Leaf::new(
-    "message-regex",
-    Kind::Pattern,
-    "Alarms whose message matches.",
-);
-
-/// Whether an alarm must match all criteria of a shelf (a rule that hides alarms) or any of them.
-pub static MATCH_ALL_OR_ANY: Leaf = Leaf::new(
-    "match-type",
-    Kind::Choice(keywords::<MatchAllOrAny>),
-    "Whether an alarm must match all criteria of the shelf or any of them.",
-)
-.default("all");
-
-/// A named set of criteria for alarms to hide from the default view.
-pub static ALARM_SUPPRESSION_RULE: Branch = Branch::list(
-    "shelf",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&CATEGORY),
-        Item::Leaf(&SEVERITY),
-        Item::Leaf(&NODE_NAME),
-        Item::Leaf(&NODE_NAME_REGEX),
-        Item::Leaf(&ROUTER_NAME),
-        Item::Leaf(&ROUTER_NAME_REGEX),
-        Item::Leaf(&MESSAGE_REGEX),
-        Item::Leaf(&MATCH_ALL_OR_ANY),
-    ],
-    "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
-);
-
-/// The `alarm-shelving` container, which holds the rules that hide alarms.
-pub static ALARM_SUPPRESSION: Branch = Branch::container(
-    "alarm-shelving",
-    &[Item::Branch(&ALARM_SUPPRESSION_RULE)],
-    "Hides alarms that need no action.",
-);
+keywords! {
+    /// How the criteria of an alarm shelf are combined.
+    pub enum MatchAllOrAny {
+        /// All criteria must match.
+        All = "all",
+        /// At least one criterion must match.
+        Any = "any",
+    }
+}

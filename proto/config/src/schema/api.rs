@@ -1,233 +1,126 @@
-//! Schema of the HTTPS API, WebSocket sessions and reports.
+//! The HTTPS API, WebSocket sessions and reports.
+
+use core::time::Duration;
+
+use ipnet::IpNet;
+use types::Name;
+use types::stat::Metric;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
-use crate::valid::WebSocketReplication;
+use super::declare::{choice, flag, leaf, number};
+use super::{DESCRIPTION, Kind};
 
-/// The address on which a node serves the HTTPS API.
-pub static API_ADDRESS: Leaf = Leaf::new(
-    "api-address",
-    Kind::Address,
-    "One of the kernel's addresses on this machine, where it serves the API and the web page; without it, it serves neither.",
-);
+section! {
+    /// Settings of the HTTPS API, which are the same on both nodes.
+    #[non_exhaustive]
+    pub struct Api(block);
 
-/// The TCP port of the HTTPS API.
-pub static HTTPS_PORT: Leaf = Leaf::new(
-    "port",
-    Kind::number(1, 65_535),
-    "The TCP port at each node's api-address.",
-)
-.default("443");
+    /// REST, WebSocket and the web page, on the nodes that have an api-address.
+    API = container("api") {
+        /// The TCP port at each node's api-address.
+        HTTPS_PORT = number("port", 1, 65_535).default("443") => port: u16;
+        /// REST request rate per client address; bursts may be twice as large.
+        REQUESTS_PER_SECOND = number("requests-per-second", 1, 10_000).default("50") => requests_per_second: u16;
+        /// Maximum WebSocket connections per node.
+        MAX_CONNECTIONS = number("max-connections", 1, 10_000).default("500") => max_connections: u16;
+        /// Maximum WebSocket connections per API key or login.
+        MAX_WEBSOCKETS_PER_API_KEY = number("max-connections-per-key", 1, 10_000).default("20")
+            => max_connections_per_key: u16;
+        /// Whether WebSocket clients get recovery tokens; those that have one keep it.
+        WEBSOCKET_RECOVERY = flag("session-recovery").default("true") => is_websocket_recovery_enabled: bool;
+        /// For how long a WebSocket session can be recovered after its connection has dropped.
+        WEBSOCKET_RECOVERY_TTL = number("recovery-ttl", 5, 600).default("30").unit("s")
+            => websocket_recovery_ttl: Duration;
+        /// How many of its last messages a recoverable session keeps.
+        MAX_REPLAY_MESSAGES = number("recovery-messages", 100, 10_000).default("1000") => max_replay_messages: u16;
+        /// Maximum total size of the messages that a recoverable session keeps.
+        MAX_REPLAY_KIB = number("recovery-size", 1_024, 4_096).default("4096").unit("KiB") => max_replay_kib: u16;
+        /// When messages are replicated to the other node: only before-send keeps every session when a node dies or
+        /// stops.
+        WEBSOCKET_REPLICATION = choice::<WebSocketReplication>("recovery-replication").default("before-send")
+            => websocket_replication: WebSocketReplication;
+        /// How long a message of a recoverable session waits for the other node's acknowledgement before it is sent
+        /// unreplicated.
+        WEBSOCKET_REPLICA_ACK_TIMEOUT = number("peer-ack-timeout", 10, 5_000).default("250").unit("ms")
+            => peer_ack_timeout: Duration;
+        /// For how long a recovery waits for the node that has the session, or for a quorum to do without it.
+        WEBSOCKET_HANDOVER_TIMEOUT = number("claim-wait", 100, 2_500).default("1500").unit("ms")
+            => websocket_handover_timeout: Duration;
+        /// Maximum recoveries per client address in ten seconds.
+        MAX_RECOVERIES_PER_ADDRESS = number("recoveries-per-address", 3, 100).default("3")
+            => max_recoveries_per_address: u16;
+        /// Interval between pings to a WebSocket client.
+        PING_INTERVAL = number("ping-interval", 1, 300).default("15").unit("s") => ping_interval: Duration;
+        /// A client is disconnected after being silent for ping-interval plus this time.
+        PONG_TIMEOUT = number("pong-timeout", 2, 300).default("20").unit("s") => pong_timeout: Duration;
+        /// Send queue size above which a client receives only the latest state of each object.
+        SEND_QUEUE_SOFT_LIMIT = number("queue-soft-limit", 32, 1_024).default("512").unit("KiB")
+            => send_queue_soft_limit_kib: u16;
+        /// Send queue size, excluding a replay of recovery-size, above which a client is disconnected.
+        SEND_QUEUE_HARD_LIMIT = number("queue-hard-limit", 512, 2_048).default("2048").unit("KiB")
+            => send_queue_hard_limit_kib: u16;
+        /// Whether /metrics serves the node's metrics to clients with an API key.
+        PROMETHEUS_ENABLED = flag("prometheus").default("false") => prometheus_enabled: bool;
+        TRUSTED_PREFIX => trusted_prefixes: Vec<IpNet>;
+        ALLOWED_ORIGIN => allowed_origins: Vec<String>;
+    }
+}
 
-/// The REST request rate limit per client address.
-pub static REQUESTS_PER_SECOND: Leaf = Leaf::new(
-    "requests-per-second",
-    Kind::number(1, 10_000),
-    "REST request rate per client address; bursts may be twice as large.",
-)
-.default("50");
+keywords! {
+    /// When the messages of a recoverable WebSocket session are replicated to the peer node.
+    pub enum WebSocketReplication {
+        /// The peer node receives each message before it is sent to the client.
+        BeforeSend = "before-send",
+        /// Messages are sent to the client without waiting for the peer node.
+        Async = "async",
+        /// Messages are not replicated.
+        Off = "off",
+    }
+}
 
-/// The maximum number of WebSocket connections per node.
-pub static MAX_CONNECTIONS: Leaf = Leaf::new(
-    "max-connections",
-    Kind::number(1, 10_000),
-    "Maximum WebSocket connections per node.",
-)
-.default("500");
+branches! {
+    /// Addresses that many clients share, such as a NOC's: per-address limits do not apply.
+    TRUSTED_PREFIX = list("trusted-prefix") {
+        /// The clients' addresses.
+        TRUSTED_CLIENT_PREFIX = leaf("prefix", Kind::Prefix);
+        DESCRIPTION;
+    }
 
-/// The maximum number of WebSocket connections per API key or login.
-pub static MAX_WEBSOCKETS_PER_API_KEY: Leaf = Leaf::new(
-    "max-connections-per-key",
-    Kind::number(1, 10_000),
-    "Maximum WebSocket connections per API key or login.",
-)
-.default("20");
+    /// A web origin that may call the API, in addition to the nodes' own addresses.
+    ALLOWED_ORIGIN = list("allowed-origin") {
+        /// Scheme, host and port, as a browser sends them.
+        ALLOWED_ORIGIN_URL = leaf("url", Kind::Origin);
+        DESCRIPTION;
+    }
+}
 
-/// Whether WebSocket sessions can be recovered after a disconnect.
-pub static WEBSOCKET_RECOVERY: Leaf = Leaf::new(
-    "session-recovery",
-    Kind::Flag,
-    "Whether WebSocket clients get recovery tokens; those that have one keep it.",
-)
-.default("true");
+section! {
+    /// A named set of graphs on the web page.
+    #[non_exhaustive]
+    pub struct MetricsReport(block);
 
-/// How many messages a recoverable WebSocket session keeps for replay.
-pub static MAX_REPLAY_MESSAGES: Leaf = Leaf::new(
-    "recovery-messages",
-    Kind::number(100, 10_000),
-    "How many of its last messages a recoverable session keeps.",
-)
-.default("1000");
+    /// Graphs that the web page shows together.
+    METRICS_REPORT = list("report") {
+        NAME => name: Name;
+        DESCRIPTION;
+        GRAPH => graphs: Vec<Graph>;
+    }
+}
 
-/// The maximum total size of the messages that a WebSocket session keeps for replay.
-pub static MAX_REPLAY_KIB: Leaf = Leaf::new(
-    "recovery-size",
-    Kind::number(1_024, 4_096),
-    "Maximum total size of the messages that a recoverable session keeps.",
-)
-.default_with_unit("4096", "KiB");
+section! {
+    /// A graph of one metric over time.
+    #[non_exhaustive]
+    pub struct Graph(block);
 
-/// When WebSocket messages are replicated to the peer node.
-pub static WEBSOCKET_REPLICATION: Leaf = Leaf::new(
-    "recovery-replication",
-    Kind::Choice(keywords::<WebSocketReplication>),
-    "When messages are replicated to the other node: only before-send keeps every session when a node dies or stops.",
-)
-.default("before-send");
-
-/// How long a WebSocket session recovery waits for the node that owns the session.
-pub static WEBSOCKET_HANDOVER_TIMEOUT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default_with_unit("1500", "ms");
-
-/// The rate limit for WebSocket session recoveries per client address.
-pub static MAX_RECOVERIES_PER_ADDRESS: Leaf = Leaf::new(
-    "recoveries-per-address",
-    Kind::number(3, 100),
-    "Maximum recoveries per client address in ten seconds.",
-)
-.default("3");
-
-/// The interval between pings to a WebSocket client.
-pub static PING_INTERVAL: Leaf = Leaf::new(
-    "ping-interval",
-    Kind::number(1, 300),
-    "Interval between pings to a WebSocket client.",
-)
-.default_with_unit("15", "s");
-
-/// How long a WebSocket client may take to answer a ping.
-pub static PONG_TIMEOUT: Leaf = Leaf::new(
-    "pong-timeout",
-    Kind::number(2, 300),
-    "A client is disconnected after being silent for ping-interval plus this time.",
-)
-.default_with_unit("20", "s");
-
-/// The send queue size above which updates to a WebSocket client are coalesced.
-pub static SEND_QUEUE_SOFT_LIMIT: Leaf = Leaf::new(
-    "queue-soft-limit",
-    Kind::number(32, 1_024),
-    "Send queue size above which a client receives only the latest state of each object.",
-)
-.default_with_unit("512", "KiB");
-
-/// The send queue size above which a WebSocket client is disconnected.
-pub static SEND_QUEUE_HARD_LIMIT: Leaf = Leaf::new(
-    "queue-hard-limit",
-    Kind::number(512, 2_048),
-    "Send queue size, excluding a replay of recovery-size, above which a client is disconnected.",
-)
-.default_with_unit("2048", "KiB");
-
-/// How long a WebSocket session stays recoverable after a disconnect.
-pub static WEBSOCKET_RECOVERY_TTL: Leaf = Leaf::new(
-    "recovery-ttl",
-    Kind::number(5, 600),
-    "For how long a WebSocket session can be recovered after its connection has dropped.",
-)
-.default_with_unit("30", "s");
-
-/// How long a WebSocket message waits for the peer node's acknowledgement.
-pub static WEBSOCKET_REPLICA_ACK_TIMEOUT: Leaf = Leaf::new("peer-ack-timeout", Kind::number(10, 5_000),
-    "How long a message of a recoverable session waits for the other node's acknowledgement before it is sent unreplicated.").default_with_unit("250", "ms");
-
-/// Whether the Prometheus endpoint `/metrics` is enabled.
-pub static PROMETHEUS_ENABLED: Leaf = Leaf::new(
-    "prometheus",
-    Kind::Flag,
-    "Whether /metrics serves the node's metrics to clients with an API key.",
-)
-.default("false");
-
-/// Key of a `trusted-prefix` entry: the clients' IP prefix.
-pub static TRUSTED_CLIENT_PREFIX: Leaf =
-    Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
-
-/// A prefix whose clients are exempt from per-address limits.
-pub static TRUSTED_PREFIX: Branch = Branch::list(
-    "trusted-prefix",
-    &[&TRUSTED_CLIENT_PREFIX],
-    &[Item::Leaf(&DESCRIPTION)],
-    "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
-);
-
-/// Key of an `allowed-origin` entry: the origin's URL.
-pub static ALLOWED_ORIGIN_URL: Leaf = Leaf::new(
-    "url",
-    Kind::Origin,
-    "Scheme, host and port, as a browser sends them.",
-);
-
-/// A web origin that may call the API.
-pub static ALLOWED_ORIGIN: Branch = Branch::list(
-    "allowed-origin",
-    &[&ALLOWED_ORIGIN_URL],
-    &[Item::Leaf(&DESCRIPTION)],
-    "A web origin that may call the API, in addition to the nodes' own addresses.",
-);
-
-/// The `api` container: settings of the HTTPS API and the web page.
-pub static API: Branch = Branch::container(
-    "api",
-    &[
-        Item::Leaf(&HTTPS_PORT),
-        Item::Leaf(&REQUESTS_PER_SECOND),
-        Item::Leaf(&MAX_CONNECTIONS),
-        Item::Leaf(&MAX_WEBSOCKETS_PER_API_KEY),
-        Item::Leaf(&WEBSOCKET_RECOVERY),
-        Item::Leaf(&WEBSOCKET_RECOVERY_TTL),
-        Item::Leaf(&MAX_REPLAY_MESSAGES),
-        Item::Leaf(&MAX_REPLAY_KIB),
-        Item::Leaf(&WEBSOCKET_REPLICATION),
-        Item::Leaf(&WEBSOCKET_REPLICA_ACK_TIMEOUT),
-        Item::Leaf(&WEBSOCKET_HANDOVER_TIMEOUT),
-        Item::Leaf(&MAX_RECOVERIES_PER_ADDRESS),
-        Item::Leaf(&PING_INTERVAL),
-        Item::Leaf(&PONG_TIMEOUT),
-        Item::Leaf(&SEND_QUEUE_SOFT_LIMIT),
-        Item::Leaf(&SEND_QUEUE_HARD_LIMIT),
-        Item::Leaf(&PROMETHEUS_ENABLED),
-        Item::Branch(&TRUSTED_PREFIX),
-        Item::Branch(&ALLOWED_ORIGIN),
-    ],
-    "REST, WebSocket and the web page, on the nodes that have an api-address.",
-);
-
-/// The metric that a report graph shows.
-pub static GRAPH_METRIC: Leaf = Leaf::new(
-    "metric",
-    Kind::Metric,
-    "Its path, such as /stats/process/thread/cpu/usage.",
-)
-.required();
-
-/// Limits a report graph to the series of one node.
-pub static GRAPH_NODE: Leaf = Leaf::new("node-name", Kind::Name, "Only the series of this node.");
-
-/// Limits a report graph to the series with a matching label.
-pub static GRAPH_SERIES_FILTER: Leaf = Leaf::new(
-    "series",
-    Kind::Text,
-    "Only series with a matching label; * is a wildcard, as in SessionProc-*.",
-);
-
-/// A `graph` entry of a report, which shows one metric over time.
-pub static GRAPH: Branch = Branch::list(
-    "graph",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&GRAPH_METRIC),
-        Item::Leaf(&GRAPH_NODE),
-        Item::Leaf(&GRAPH_SERIES_FILTER),
-    ],
-    "One metric over time.",
-);
-
-/// A `report` entry: a set of graphs that the web page shows together.
-pub static METRICS_REPORT: Branch = Branch::list(
-    "report",
-    &[&NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Branch(&GRAPH)],
-    "Graphs that the web page shows together.",
-);
+    /// One metric over time.
+    GRAPH = list("graph") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Its path, such as /stats/process/thread/cpu/usage.
+        GRAPH_METRIC = leaf("metric", Kind::Metric).required() => metric: Metric;
+        /// Only the series of this node.
+        GRAPH_NODE = leaf("node-name", Kind::Name) => node: Option<Name>;
+        /// Only series with a matching label; * is a wildcard, as in SessionProc-*.
+        GRAPH_SERIES_FILTER = leaf("series", Kind::Text) => series_label_pattern: Option<String>;
+    }
+}

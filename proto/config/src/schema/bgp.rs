@@ -1,303 +1,208 @@
 //! `authority router routing routing-protocol bgp` (RFC 4271, RFC 4724).
 
-use super::policy::{AS_PATH_PREPEND_COUNT, LOCAL_PREFERENCE, MED, PREFIX};
-use super::routing::REDISTRIBUTE;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
-use crate::valid::GracefulRestartMode;
+use core::time::Duration;
+use std::net::IpAddr;
 
-/// Key of a `routing-protocol` entry; always `bgp`.
-pub static ROUTING_PROTOCOL_TYPE: Leaf =
-    Leaf::new_affecting_sessions("type", Kind::Only("bgp"), "The protocol.");
+use ipnet::IpNet;
 
-/// The local autonomous system number.
-pub static LOCAL_AS: Leaf = Leaf::new_affecting_sessions(
-    "local-as",
-    Kind::number(1, 4_294_967_294),
-    "The number of this autonomous system.",
-)
-.required();
+use super::ChangeImpact::Flow;
+use super::declare::{choice, flag, leaf, number};
+use super::policy::{PATH_ATTRIBUTES, PREFIX, referenced_policy};
+use super::routing::{LOOPBACK, LOOPBACK_ADDRESS, REDISTRIBUTE, read_redistributions};
+use super::{DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{BgpPathAttributes, PolicyStatement, Redistribution};
 
-/// The maximum number of equal-cost BGP paths.
-pub static MAXIMUM_PATHS: Leaf = Leaf::new_affecting_sessions(
-    "maximum-paths",
-    Kind::number(1, 64),
-    "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
-)
-.default("1");
+section! {
+    /// The BGP settings of a router (RFC 4271).
+    #[non_exhaustive]
+    pub struct Bgp(block, routing: &Block);
 
-/// The BGP hold time (RFC 4271 §10).
-pub static HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
-    "hold-time",
-    Kind::number(3, 65_535),
-    "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
-)
-.default_with_unit("90", "s");
+    /// The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.
+    BGP = list("routing-protocol") {
+        /// The protocol.
+        ROUTING_PROTOCOL_TYPE = leaf("type", Kind::Only("bgp")).disturbs(Flow);
+        DESCRIPTION;
+        /// The number of this autonomous system.
+        LOCAL_AS = number("local-as", 1, 4_294_967_294).required().disturbs(Flow) => local_as: u32;
+        /// Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.
+        MAXIMUM_PATHS = number("maximum-paths", 1, 64).default("1").disturbs(Flow) => maximum_paths: u8;
+        TIMERS;
+        GRACEFUL_RESTART;
+        NETWORK => networks: Vec<IpNet>;
+        REDISTRIBUTE;
+        STANDBY_PATH_ATTRIBUTES => standby_path_attributes: BgpPathAttributes;
+        NEIGHBOR;
+    }
 
-/// The interval between BGP connection attempts (RFC 4271 §10).
-pub static CONNECT_RETRY: Leaf = Leaf::new_affecting_sessions(
-    "connect-retry",
-    Kind::number(1, 65_535),
-    "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
-)
-.default_with_unit("2", "s");
+    /// Timers of all neighbors.
+    TIMERS = container("timers") {
+        /// A neighbor is declared down after this much silence; keepalives are sent at a third of it.
+        HOLD_TIME = number("hold-time", 3, 65_535).default("90").unit("s").disturbs(Flow) => hold_time_s: u16;
+        /// Time between keepalives. A third of the hold-time is the default and the maximum.
+        KEEPALIVE_INTERVAL = number("keepalive-interval", 1, 21_845).unit("s").disturbs(Flow);
+        /// Time between two attempts to connect. After a takeover most neighbors refuse the first one.
+        CONNECT_RETRY = number("connect-retry", 1, 65_535).default("2").unit("s").disturbs(Flow);
+    }
 
-/// The interval between BGP keepalives (RFC 4271 §10).
-pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "keepalive-interval",
-    Kind::number(1, 21_845),
-    "Time between keepalives. A third of the hold-time is the default and the maximum.",
-)
-.unit("s");
+    /// Keeps forwarding while BGP restarts (RFC 4724).
+    GRACEFUL_RESTART = container("graceful-restart") {
+        /// Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as
+        /// well (enabled), which a takeover without loss needs.
+        GRACEFUL_RESTART_MODE = choice::<GracefulRestartMode>("mode").default("helper").disturbs(Flow)
+            => graceful_restart_mode: GracefulRestartMode;
+        /// How long neighbors are asked to wait for this router.
+        RESTART_TIME = number("restart-time", 1, 4_095).default("120").unit("s").disturbs(Flow) => restart_time_s: u16;
+        /// How long the routes of a neighbor that is back are kept without its End-of-RIB.
+        STALE_ROUTES_TIME = number("stale-routes-time", 1, 4_095).default("360").unit("s").disturbs(Flow)
+            => stale_routes_time_s: u16;
+    }
 
-/// Overrides [`HOLD_TIME`] for one neighbour.
-pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
-    "hold-time",
-    Kind::number(3, 65_535),
-    "The hold time offered to this neighbor.",
-)
-.unit("s");
+    derived {
+        /// The route sources that are redistributed into BGP.
+        redistribute: Vec<Redistribution> = read_redistributions(block, routing)?;
+        /// All neighbours, including those that are shut down.
+        neighbors: Vec<BgpNeighbor> = block.map_blocks(&NEIGHBOR, |it| BgpNeighbor::from_block(it, block, routing))?;
+    }
+}
 
-/// Overrides [`CONNECT_RETRY`] for one neighbour.
-pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new_affecting_sessions(
-    "connect-retry",
-    Kind::number(1, 65_535),
-    "Time between attempts to connect to this neighbor.",
-)
-.unit("s");
+keywords! {
+    /// The graceful restart mode (RFC 4724 §4).
+    pub enum GracefulRestartMode {
+        /// Graceful restart is off.
+        Disabled = "disabled",
+        /// Acts only as Receiving Speaker: keeps the routes of a restarting neighbour.
+        Helper = "helper",
+        /// Acts as both Receiving and Restarting Speaker.
+        Enabled = "enabled",
+    }
+}
 
-/// The `timers` container of one BGP neighbour, which overrides the default timers.
-pub static NEIGHBOR_TIMERS: Branch = Branch::container(
-    "timers",
-    &[
-        Item::Leaf(&NEIGHBOR_HOLD_TIME),
-        Item::Leaf(&KEEPALIVE_INTERVAL),
-        Item::Leaf(&NEIGHBOR_CONNECT_RETRY),
-    ],
-    "Overrides the protocol's timers, from the next session on.",
-);
+branches! {
+    /// Announce this prefix, whether a route leads there or not.
+    NETWORK = list("network") {
+        PREFIX;
+        DESCRIPTION;
+    }
 
-/// The default BGP timers of all neighbours.
-pub static TIMERS: Branch = Branch::container(
-    "timers",
-    &[
-        Item::Leaf(&HOLD_TIME),
-        Item::Leaf(&KEEPALIVE_INTERVAL),
-        Item::Leaf(&CONNECT_RETRY),
-    ],
-    "Timers of all neighbors.",
-);
+    /// Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each
+    /// of two routers.
+    STANDBY_PATH_ATTRIBUTES = container("standby") {
+        PATH_ATTRIBUTES;
+    }
+}
 
-/// The BGP graceful restart mode (RFC 4724 §4).
-pub static GRACEFUL_RESTART_MODE: Leaf = Leaf::new_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
-     (enabled), which a takeover without loss needs.").default("helper");
+section! {
+    /// A BGP neighbour.
+    #[non_exhaustive]
+    pub struct BgpNeighbor(block, bgp: &Block, routing: &Block);
 
-/// The restart time advertised to BGP neighbours (RFC 4724 §3).
-pub static RESTART_TIME: Leaf = Leaf::new_affecting_sessions(
-    "restart-time",
-    Kind::number(1, 4_095),
-    "How long neighbors are asked to wait for this router.",
-)
-.default_with_unit("120", "s");
+    /// A BGP peer.
+    NEIGHBOR = list("neighbor") {
+        /// The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.
+        NEIGHBOR_ADDRESS = leaf("neighbor-address", Kind::Address).disturbs(Flow) => address: IpAddr;
+        DESCRIPTION;
+        /// The number of its autonomous system.
+        NEIGHBOR_AS = number("neighbor-as", 1, 4_294_967_294).required().disturbs(Flow) => remote_as: u32;
+        /// Administratively disables the session.
+        NEIGHBOR_ADMIN_SHUTDOWN = flag("shutdown").default("false").disturbs(Flow) => is_shut_down: bool;
+        /// Signs the connection (TCP MD5, RFC 2385). It is never shown again.
+        PASSWORD = leaf("auth-password", Kind::Password).disturbs(Flow) => password: Option<String>;
+        /// Maximum hop count to a neighbor that is not on a connected subnet.
+        MULTIHOP_TTL = number("multihop-ttl", 2, 255).disturbs(Flow) => multihop_ttl: Option<u8>;
+        /// The session ends when it announces more.
+        MAXIMUM_PREFIXES = number("maximum-prefixes", 1, 4_294_967_295).disturbs(Flow) => maximum_prefixes: Option<u32>;
+        /// Logs a warning at this share of maximum-prefixes.
+        MAX_PREFIXES_WARNING_PERCENT = number("maximum-prefixes-warning", 1, 100).default("75").unit("%")
+            .disturbs(Flow) => max_prefixes_warning_percent: u8;
+        /// Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until
+        /// 'clear bgp'.
+        MAX_PREFIXES_RESTART_DELAY = number("maximum-prefixes-restart", 1, 65_535).unit("min").disturbs(Flow)
+            => max_prefixes_restart_minutes: Option<u16>;
+        /// Advertises this router as the next hop of all routes. The default is true for internal neighbors and false
+        /// for external ones.
+        NEXT_HOP_SELF = flag("next-hop-self").disturbs(Flow);
+        /// Filters received routes; by default all are accepted.
+        INBOUND_POLICY = leaf("inbound-policy", Kind::Reference("policy")).disturbs(Flow);
+        /// Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no
+        /// transit traffic.
+        OUTBOUND_POLICY = leaf("outbound-policy", Kind::Reference("policy")).disturbs(Flow);
+        NEIGHBOR_TIMERS;
+        NEIGHBOR_TCP_SETTINGS;
+        BFD;
+    }
 
-/// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
-pub static STALE_ROUTES_TIME: Leaf = Leaf::new_affecting_sessions(
-    "stale-routes-time",
-    Kind::number(1, 4_095),
-    "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
-)
-.default_with_unit("360", "s");
+    /// The TCP connection of the session.
+    NEIGHBOR_TCP_SETTINGS = container("transport") {
+        /// Waits for the neighbor to connect.
+        PASSIVE_MODE = flag("passive-mode").default("false").disturbs(Flow) => is_passive: bool;
+        LOCAL_ADDRESS;
+    }
 
-/// The `graceful-restart` container of BGP (RFC 4724).
-pub static GRACEFUL_RESTART: Branch = Branch::container(
-    "graceful-restart",
-    &[
-        Item::Leaf(&GRACEFUL_RESTART_MODE),
-        Item::Leaf(&RESTART_TIME),
-        Item::Leaf(&STALE_ROUTES_TIME),
-    ],
-    "Keeps forwarding while BGP restarts (RFC 4724).",
-);
+    derived {
+        /// The hold time in seconds: the neighbour's setting, or else the protocol's.
+        hold_time_s: u16 = neighbor_timer(block, &NEIGHBOR_HOLD_TIME)?
+            .unwrap_or(bgp.child_or_self(&TIMERS).get(&HOLD_TIME)?);
+        /// The keepalive interval in seconds; at most a third of the hold time.
+        keepalive_s: u16 = neighbor_timer(block, &KEEPALIVE_INTERVAL)?
+            .or(bgp.child_or_self(&TIMERS).find(&KEEPALIVE_INTERVAL)?)
+            .map_or(hold_time_s / 3, |it| it.min(hold_time_s / 3));
+        /// The interval between connection attempts, in seconds.
+        connect_retry_s: u16 = neighbor_timer(block, &NEIGHBOR_CONNECT_RETRY)?
+            .unwrap_or(bgp.child_or_self(&TIMERS).get(&CONNECT_RETRY)?);
+        /// Whether this router is the next hop of all advertised routes.
+        next_hop_self: bool = block.find(&NEXT_HOP_SELF)?.unwrap_or(remote_as == bgp.get::<u32>(&LOCAL_AS)?);
+        /// The loopback address that the session uses.
+        local_address: Option<IpAddr> = source_loopback(block, routing)?;
+        /// The import policy; `None` accepts all routes.
+        import_policy: Option<Vec<PolicyStatement>> = referenced_policy(block, &INBOUND_POLICY, routing)?;
+        /// The export policy; `None` advertises only routes of the local autonomous system.
+        export_policy: Option<Vec<PolicyStatement>> = referenced_policy(block, &OUTBOUND_POLICY, routing)?;
+        /// The BFD interval and multiplier, if BFD is used with this neighbour.
+        bfd_interval_and_multiplier: Option<(Duration, u8)> = block.block(&BFD).map(bfd_timers).transpose()?;
+    }
+}
 
-/// A prefix that this router originates in BGP.
-pub static NETWORK: Branch = Branch::list(
-    "network",
-    &[&PREFIX],
-    &[Item::Leaf(&DESCRIPTION)],
-    "Announce this prefix, whether a route leads there or not.",
-);
+branches! {
+    /// Overrides the protocol's timers, from the next session on.
+    NEIGHBOR_TIMERS = container("timers") {
+        /// The hold time offered to this neighbor.
+        NEIGHBOR_HOLD_TIME = number("hold-time", 3, 65_535).unit("s").disturbs(Flow);
+        KEEPALIVE_INTERVAL;
+        /// Time between attempts to connect to this neighbor.
+        NEIGHBOR_CONNECT_RETRY = number("connect-retry", 1, 65_535).unit("s").disturbs(Flow);
+    }
 
-/// BGP path attributes that a node announces while it is not active.
-pub static STANDBY_PATH_ATTRIBUTES: Branch = Branch::container(
-    "standby",
-    &[
-        Item::Leaf(&LOCAL_PREFERENCE),
-        Item::Leaf(&MED),
-        Item::Leaf(&AS_PATH_PREPEND_COUNT),
-    ],
-    "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
-);
+    /// The local end of the session; by default the address of the interface towards the neighbor.
+    LOCAL_ADDRESS = container("local-address") {
+        /// The interface of the routing instance whose address is used.
+        SOURCE_LOOPBACK_INTERFACE = leaf("routing-interface", Kind::Name).disturbs(Flow);
+    }
 
-/// Key of a BGP `neighbor` entry: the neighbour's IP address.
-pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new_affecting_sessions(
-    "neighbor-address",
-    Kind::Address,
-    "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.",
-);
+    /// The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.
+    BFD = container("bfd") {
+        /// Time between two packets, in both directions.
+        BFD_INTERVAL = number("interval", 50, 60_000).default("1000").unit("ms").disturbs(Flow);
+        /// Packets that may be missed in a row. On a pair, all but one of them together must outlast the detection of a
+        /// failed node.
+        BFD_MULTIPLIER = number("multiplier", 2, 255).default("8").disturbs(Flow);
+    }
+}
 
-/// The neighbour's autonomous system number.
-pub static NEIGHBOR_AS: Leaf = Leaf::new_affecting_sessions(
-    "neighbor-as",
-    Kind::number(1, 4_294_967_294),
-    "The number of its autonomous system.",
-)
-.required();
+fn neighbor_timer(neighbor: &Block, timer: &'static Leaf) -> Result<Option<u16>, Problem> {
+    neighbor.child_or_self(&NEIGHBOR_TIMERS).find(timer)
+}
 
-/// Administratively disables the session with a neighbour.
-pub static NEIGHBOR_ADMIN_SHUTDOWN: Leaf = Leaf::new_affecting_sessions(
-    "shutdown",
-    Kind::Flag,
-    "Administratively disables the session.",
-)
-.default("false");
+fn source_loopback(neighbor: &Block, routing: &Block) -> Result<Option<IpAddr>, Problem> {
+    let transport = neighbor.child_or_self(&NEIGHBOR_TCP_SETTINGS);
+    let name: Option<String> = transport
+        .child_or_self(&LOCAL_ADDRESS)
+        .find(&SOURCE_LOOPBACK_INTERFACE)?;
+    let loopback = name.and_then(|it| routing.named_entry(&LOOPBACK, &it));
+    loopback.map(|it| it.get(&LOOPBACK_ADDRESS)).transpose()
+}
 
-/// The TCP MD5 password of a BGP session (RFC 2385).
-pub static PASSWORD: Leaf = Leaf::new_affecting_sessions(
-    "auth-password",
-    Kind::Password,
-    "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
-);
-
-/// The TTL for a BGP neighbour that is not directly connected.
-pub static MULTIHOP_TTL: Leaf = Leaf::new_affecting_sessions(
-    "multihop-ttl",
-    Kind::number(2, 255),
-    "Maximum hop count to a neighbor that is not on a connected subnet.",
-);
-
-/// The maximum number of prefixes accepted from a neighbour (RFC 4486 §4).
-pub static MAXIMUM_PREFIXES: Leaf = Leaf::new_affecting_sessions(
-    "maximum-prefixes",
-    Kind::number(1, 4_294_967_295),
-    "The session ends when it announces more.",
-);
-
-/// The percentage of a BGP neighbour's prefix limit at which a warning is logged.
-pub static MAX_PREFIXES_WARNING_PERCENT: Leaf = Leaf::new_affecting_sessions(
-    "maximum-prefixes-warning",
-    Kind::number(1, 100),
-    "Logs a warning at this share of maximum-prefixes.",
-)
-.default_with_unit("75", "%");
-
-/// The delay before reconnecting after the prefix limit ended the session.
-pub static MAX_PREFIXES_RESTART_DELAY: Leaf = Leaf::new_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
-
-/// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
-pub static NEXT_HOP_SELF: Leaf = Leaf::new_affecting_sessions(
-    "next-hop-self",
-    Kind::Flag,
-    "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.",
-);
-
-/// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
-pub static PASSIVE_MODE: Leaf = Leaf::new_affecting_sessions(
-    "passive-mode",
-    Kind::Flag,
-    "Waits for the neighbor to connect.",
-)
-.default("false");
-
-/// The loopback interface that provides the source address of a BGP session.
-pub static SOURCE_LOOPBACK_INTERFACE: Leaf = Leaf::new_affecting_sessions(
-    "routing-interface",
-    Kind::Name,
-    "The interface of the routing instance whose address is used.",
-);
-
-/// The source address of a BGP session.
-pub static LOCAL_ADDRESS: Branch = Branch::container(
-    "local-address",
-    &[Item::Leaf(&SOURCE_LOOPBACK_INTERFACE)],
-    "The local end of the session; by default the address of the interface towards the neighbor.",
-);
-
-/// The TCP settings of a BGP session.
-pub static NEIGHBOR_TCP_SETTINGS: Branch = Branch::container(
-    "transport",
-    &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
-    "The TCP connection of the session.",
-);
-
-/// The policy that filters routes received from a neighbour.
-pub static INBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
-    "inbound-policy",
-    Kind::Reference("policy"),
-    "Filters received routes; by default all are accepted.",
-);
-
-/// The policy that filters routes advertised to a neighbour.
-pub static OUTBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
-    "outbound-policy",
-    Kind::Reference("policy"),
-    "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.",
-);
-
-/// The BFD transmit and receive interval (RFC 5880 §6.8.2).
-pub static BFD_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "interval",
-    Kind::number(50, 60_000),
-    "Time between two packets, in both directions.",
-)
-.default_with_unit("1000", "ms");
-
-/// The BFD detection time multiplier (RFC 5880 §6.8.4).
-pub static BFD_MULTIPLIER: Leaf = Leaf::new_affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. On a pair, all but one of them together must outlast the detection of a failed node.").default("8");
-
-/// BFD for a BGP session.
-pub static BFD: Branch = Branch::container(
-    "bfd",
-    &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
-    "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
-);
-
-/// A BGP `neighbor` entry, with the settings of its session.
-pub static NEIGHBOR: Branch = Branch::list(
-    "neighbor",
-    &[&NEIGHBOR_ADDRESS],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&NEIGHBOR_AS),
-        Item::Leaf(&NEIGHBOR_ADMIN_SHUTDOWN),
-        Item::Leaf(&PASSWORD),
-        Item::Leaf(&MULTIHOP_TTL),
-        Item::Leaf(&MAXIMUM_PREFIXES),
-        Item::Leaf(&MAX_PREFIXES_WARNING_PERCENT),
-        Item::Leaf(&MAX_PREFIXES_RESTART_DELAY),
-        Item::Leaf(&NEXT_HOP_SELF),
-        Item::Leaf(&INBOUND_POLICY),
-        Item::Leaf(&OUTBOUND_POLICY),
-        Item::Branch(&NEIGHBOR_TIMERS),
-        Item::Branch(&NEIGHBOR_TCP_SETTINGS),
-        Item::Branch(&BFD),
-    ],
-    "A BGP peer.",
-);
-
-/// The `routing-protocol bgp` block.
-pub static BGP: Branch = Branch::list(
-    "routing-protocol",
-    &[&ROUTING_PROTOCOL_TYPE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&LOCAL_AS),
-        Item::Leaf(&MAXIMUM_PATHS),
-        Item::Branch(&TIMERS),
-        Item::Branch(&GRACEFUL_RESTART),
-        Item::Branch(&NETWORK),
-        Item::Branch(&REDISTRIBUTE),
-        Item::Branch(&STANDBY_PATH_ATTRIBUTES),
-        Item::Branch(&NEIGHBOR),
-    ],
-    "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",
-);
+pub(super) fn bfd_timers(bfd: &Block) -> Result<(Duration, u8), Problem> {
+    Ok((bfd.get(&BFD_INTERVAL)?, bfd.get(&BFD_MULTIPLIER)?))
+}

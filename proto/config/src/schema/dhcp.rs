@@ -1,114 +1,190 @@
-//! Schema of the DHCP server, relay agent and client, and of the DNS forwarder.
+//! The DHCP server and relay agent.
 
-use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, keywords};
-use crate::valid::BootClientType;
+use core::ops::RangeInclusive;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
-/// Whether a network-interface runs a DHCP client to get its IPv4 address.
-pub static DHCP_CLIENT: Leaf = Leaf::new(
-    "dhcp",
-    Kind::Choice(|| vec!["disabled", "v4"]),
-    "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
-)
-.default("disabled")
-.change_impact(ChangeImpact::Interface);
+use ipnet::{IpNet, Ipv4Net};
+use types::Name;
 
-/// The DHCP servers to which requests from a network-interface are relayed.
-pub static DHCP_RELAY: Leaf = Leaf::new(
-    "dhcp-relay",
-    Kind::Address,
-    "A DHCP server to which requests from this interface are relayed.",
-)
-.with_multiple_values();
+use super::declare::{choice, leaf, number};
+use super::host_service::{HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
+use super::interface::{ADDRESS, DHCP_CLIENT, DHCP_RELAY, IP_ADDRESS, PREFIX_LENGTH};
+use super::{Branch, DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{DhcpClientIdentity, DhcpRelay, DhcpRole};
 
-/// Whether the router answers DNS queries on a network-interface.
-pub static DNS_FORWARDER: Leaf = Leaf::new(
-    "dns-forwarder",
-    Kind::Flag,
-    "Whether the router answers DNS queries that arrive on this interface.",
-)
-.default("false");
+/// The `service-type` of the DHCP server.
+pub const DHCP_SERVER: &str = "dhcp-server";
 
-/// The addresses of the upstream DNS resolvers.
-pub static DNS_SERVER: Leaf = Leaf::new(
-    "server",
-    Kind::Address,
-    "An upstream resolver; by default those of the interfaces with dhcp v4.",
-)
-.with_multiple_values();
+section! {
+    /// The settings of the DHCP server for one subnet.
+    pub struct DhcpServer(block, parent: &Block);
 
-/// The `dns` container, which lists the upstream DNS resolvers.
-pub static DNS: Branch = Branch::container(
-    "dns",
-    &[
-        Item::Leaf(&DNS_SERVER),
-        Item::Branch(&super::dns::DNS_DOMAIN),
-        Item::Branch(&super::dns::DNS_RECORD),
-    ],
-    "The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.",
-);
+    /// The items of a host-service that only the DHCP server has.
+    DHCP_SERVER_SETTINGS = group() {
+        /// The server name in DHCP replies.
+        SERVER_NAME = leaf("server-name", Kind::DottedName) => name: Option<Name>;
+        /// The duration of a DHCP lease.
+        MAX_LEASE_TIME = number("max-lease-time", 10, 31_536_000).default("86400").unit("s") => lease_seconds: u32;
+        /// The dynamic leases for one Ethernet source address; by default, no more than remain free.
+        MAX_LEASES_PER_HOST = number("max-leases-per-host", 1, 65_536) => max_leases_per_host: Option<u32>;
+        ADDRESS_POOL => pools: Vec<DhcpPool>;
+        STATIC_ASSIGNMENT;
+        DHCP_OPTIONS => options: DhcpOptions;
+    }
 
-/// The server name in the `sname` field of DHCP replies.
-pub static SERVER_NAME: Leaf = Leaf::new(
-    "server-name",
-    Kind::DottedName,
-    "The server name in DHCP replies.",
-);
+    derived {
+        /// The server's address, which is its DHCP server identifier, with the subnet's prefix length.
+        address: Ipv4Net = server_subnet(parent, block)?;
+        /// Static assignments, inside or outside the pools.
+        static_assignments: BTreeMap<Ipv4Addr, DhcpAssignment> = read_assignments(block, &pools)?;
+    }
+}
 
-/// The duration of a lease from the DHCP server.
-pub static MAX_LEASE_TIME: Leaf = Leaf::new(
-    "max-lease-time",
-    Kind::number(10, 31_536_000),
-    "The duration of a DHCP lease.",
-)
-.default_with_unit("86400", "s");
+section! {
+    /// A range of addresses that the DHCP server leases dynamically.
+    pub struct DhcpPool(block);
 
-/// The number of dynamic leases that one Ethernet source address may hold.
-pub static MAX_LEASES_PER_HOST: Leaf = Leaf::new(
-    "max-leases-per-host",
-    Kind::number(1, 65_536),
-    "The dynamic leases for one Ethernet source address; by default, no more than remain free.",
-);
+    /// A range of addresses that the DHCP server leases.
+    ADDRESS_POOL = list("address-pool") {
+        /// The first address.
+        START_ADDRESS = leaf("start-address", Kind::Address);
+        DESCRIPTION;
+        /// The last address.
+        END_ADDRESS = leaf("end-address", Kind::Address).required();
+        STATIC_ASSIGNMENT;
+        DHCP_OPTIONS => options: DhcpOptions;
+    }
 
-/// The default routers that the DHCP server offers (option 3).
-pub static DEFAULT_ROUTERS: Leaf = Leaf::new(
-    "router",
-    Kind::Address,
-    "A default router for DHCP clients; by default this address.",
-)
-.with_multiple_values();
+    derived {
+        /// The pool's first and last address.
+        range: RangeInclusive<Ipv4Addr> = block.get(&START_ADDRESS)?..=block.get(&END_ADDRESS)?;
+    }
+}
 
-/// The DNS resolvers that the DHCP server offers (option 6).
-pub static DOMAIN_SERVER: Leaf = Leaf::new(
-    "domain-server",
-    Kind::Address,
-    "A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.",
-)
-.with_multiple_values();
+section! {
+    /// A static DHCP assignment: an address that is reserved for one host.
+    pub struct DhcpAssignment(block, inherited: &DhcpOptions);
 
-/// The NTP servers that the DHCP server offers (option 42).
-pub static NTP_SERVER: Leaf = Leaf::new(
-    "ntp-server",
-    Kind::Address,
-    "An NTP server for DHCP clients.",
-)
-.with_multiple_values();
+    /// An address that the DHCP server reserves for one host.
+    STATIC_ASSIGNMENT = list("static-assignment") {
+        /// The host's address.
+        ASSIGNED_ADDRESS = leaf("address", Kind::Address);
+        DESCRIPTION;
+        /// The host's MAC address.
+        LINK_LAYER_ADDRESS = leaf("link-layer-address", Kind::Mac);
+        /// The host's client identifier, as text or as hexadecimal bytes with colons.
+        CLIENT_IDENTIFIER = leaf("client-identifier", Kind::Text);
+        /// The host's name in DHCP replies and in the domain-name; no client can take it.
+        ASSIGNED_HOST_NAME = leaf("host-name", Kind::Name) => host_name: Option<Name>;
+        DHCP_OPTIONS;
+    }
 
-/// The SMTP servers that the DHCP server offers (option 69).
-pub static SMTP_SERVER: Leaf = Leaf::new(
-    "smtp-server",
-    Kind::Address,
-    "An SMTP server for DHCP clients.",
-)
-.with_multiple_values();
+    derived {
+        /// The MAC address or client identifier of the host that gets the address.
+        host: DhcpClientIdentity = client_identity_of(block)?;
+        /// Options that override the server's, including those of an enclosing pool.
+        options: DhcpOptions = inherited.overridden_by(&block.field(&DHCP_OPTIONS)?);
+    }
+}
 
-/// The POP3 servers that the DHCP server offers (option 70).
-pub static POP_SERVER: Leaf = Leaf::new(
-    "pop-server",
-    Kind::Address,
-    "A POP3 server for DHCP clients.",
-)
-.with_multiple_values();
+section! {
+    /// The DHCP options that the server sends to clients.
+    #[derive(Default)]
+    pub struct DhcpOptions(block);
+
+    /// The options of a DHCP server, pool or assignment.
+    DHCP_OPTIONS = group() {
+        /// A default router for DHCP clients; by default this address.
+        DEFAULT_ROUTERS = leaf("router", Kind::Address).repeatable();
+        /// A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.
+        DOMAIN_SERVER = leaf("domain-server", Kind::Address).repeatable();
+        /// An NTP server for DHCP clients.
+        NTP_SERVER = leaf("ntp-server", Kind::Address).repeatable();
+        /// An SMTP server for DHCP clients.
+        SMTP_SERVER = leaf("smtp-server", Kind::Address).repeatable();
+        /// A POP3 server for DHCP clients.
+        POP_SERVER = leaf("pop-server", Kind::Address).repeatable();
+        /// The domain of DHCP clients; the DNS forwarder resolves their names in it.
+        DOMAIN_NAME = leaf("domain-name", Kind::DottedName) => domain_name: Option<Name>;
+        /// The MTU for DHCP clients.
+        INTERFACE_MTU = number("interface-mtu", 68, 9_198).unit("bytes") => mtu: Option<u16>;
+        /// The TFTP server from which clients load their boot file.
+        NEXT_SERVER = leaf("next-server", Kind::Address) => next_server: Option<Ipv4Addr>;
+        /// The file name or URL for network boot, unless a boot-client matches.
+        BOOT_FILE = leaf("boot-file", Kind::Text) => boot_file: Option<String>;
+        BOOT_FILE_BY_CLIENT_TYPE;
+        CLIENT_ROUTE;
+        CUSTOM_OPTION;
+    }
+
+    derived {
+        /// The options that list addresses, such as routers and DNS servers, by option code.
+        address_list_options: BTreeMap<u8, Vec<Ipv4Addr>> = read_address_lists(block)?;
+        /// The boot file for each type of client.
+        boot_file_by_client_type: BTreeMap<BootClientType, String> =
+            block.pairs(&BOOT_FILE_BY_CLIENT_TYPE, &CLIENT_BOOT_FILE)?;
+        /// The classless static routes (option 121): the gateway for each prefix.
+        routes: BTreeMap<Ipv4Net, Ipv4Addr> = read_client_routes(block)?;
+        /// The encoded values of custom DHCP options, by option code.
+        custom_by_code: BTreeMap<u8, Vec<u8>> = read_custom_options(block, &CUSTOM_OPTION)?;
+    }
+}
+
+branches! {
+    /// The network boot file for one type of client.
+    BOOT_FILE_BY_CLIENT_TYPE = list("boot-client") {
+        /// The client's firmware or boot loader.
+        BOOT_CLIENT_TYPE = choice::<BootClientType>("type");
+        DESCRIPTION;
+        /// The file name or URL for these clients.
+        CLIENT_BOOT_FILE = leaf("boot-file", Kind::Text).required();
+    }
+
+    /// A classless static route (RFC 3442) for DHCP clients.
+    CLIENT_ROUTE = list("static-route") {
+        /// The destination prefix.
+        ROUTE_DESTINATION = leaf("destination-address", Kind::Prefix);
+        DESCRIPTION;
+        /// A router on the clients' subnet.
+        ROUTE_GATEWAY = leaf("gateway", Kind::Address).required();
+    }
+
+    /// Another DHCP option, sent whether or not the client requests it.
+    CUSTOM_OPTION = list("custom") {
+        /// The option code.
+        CUSTOM_OPTION_CODE = number("code", 1, 254);
+        DESCRIPTION;
+        /// The value; several form an array.
+        CUSTOM_OPTION_VALUE = leaf("value", Kind::Text).at_least_one();
+        /// The encoding of the value; binary takes hexadecimal bytes such as 01:04:c0.
+        CUSTOM_OPTION_ENCODING = leaf("encoded-type", Kind::Choice(|| vec!["string", "uint8",
+            "uint16", "uint32", "int32", "boolean", "ipv4-address", "binary"])).default("string");
+    }
+}
+
+keywords! {
+    /// The firmware or boot loader of a client that boots from the network.
+    #[derive(Ord, PartialOrd)]
+    pub enum BootClientType {
+        /// PXE on a PC BIOS.
+        Bios = "bios",
+        /// PXE on 32-bit x86 UEFI.
+        UefiX86 = "uefi-x86",
+        /// PXE on x86-64 UEFI.
+        UefiX64 = "uefi-x64",
+        /// PXE on 64-bit ARM UEFI.
+        UefiArm64 = "uefi-arm64",
+        /// HTTP boot on x86-64 UEFI.
+        UefiX64Http = "uefi-x64-http",
+        /// HTTP boot on 64-bit ARM UEFI.
+        UefiArm64Http = "uefi-arm64-http",
+        /// The boot loader with the user class `iPXE`, on any firmware.
+        Ipxe = "ipxe",
+    }
+}
 
 /// The DHCP options whose value is a list of addresses, each with its option code.
 pub static ADDRESS_LIST_OPTIONS: [(u8, &Leaf); 5] = [
@@ -119,210 +195,153 @@ pub static ADDRESS_LIST_OPTIONS: [(u8, &Leaf); 5] = [
     (70, &POP_SERVER),
 ];
 
-/// The domain name that the DHCP server offers (option 15).
-pub static DOMAIN_NAME: Leaf = Leaf::new(
-    "domain-name",
-    Kind::DottedName,
-    "The domain of DHCP clients; the DNS forwarder resolves their names in it.",
-);
-
-/// The interface MTU that the DHCP server offers (option 26).
-pub static INTERFACE_MTU: Leaf = Leaf::new(
-    "interface-mtu",
-    Kind::number(68, 9_198),
-    "The MTU for DHCP clients.",
-)
-.unit("bytes");
-
-/// Key of a `static-route` entry for DHCP clients: the destination prefix.
-pub static ROUTE_DESTINATION: Leaf = Leaf::new(
-    "destination-address",
-    Kind::Prefix,
-    "The destination prefix.",
-);
-
-/// The gateway of a static route for DHCP clients.
-pub static ROUTE_GATEWAY: Leaf =
-    Leaf::new("gateway", Kind::Address, "A router on the clients' subnet.").required();
-
-/// A classless static route that the DHCP server offers (option 121).
-pub static CLIENT_ROUTE: Branch = Branch::list(
-    "static-route",
-    &[&ROUTE_DESTINATION],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
-    "A classless static route (RFC 3442) for DHCP clients.",
-);
-
-/// Key of a `custom` DHCP option: the option code.
-pub static CUSTOM_OPTION_CODE: Leaf = Leaf::new("code", Kind::number(1, 254), "The option code.");
-
-/// The value of a custom DHCP option.
-pub static CUSTOM_OPTION_VALUE: Leaf =
-    Leaf::new("value", Kind::Text, "The value; several form an array.").with_at_least_one_value();
-
-/// The encoding of a custom DHCP option's value.
-pub static CUSTOM_OPTION_ENCODING: Leaf = Leaf::new(
-    "encoded-type",
-    Kind::Choice(|| {
-        vec![
-            "string",
-            "uint8",
-            "uint16",
-            "uint32",
-            "int32",
-            "boolean",
-            "ipv4-address",
-            "binary",
-        ]
-    }),
-    "The encoding of the value; binary takes hexadecimal bytes such as 01:04:c0.",
-)
-.default("string");
-
-/// A custom DHCP option that the server sends, identified by its code.
-pub static CUSTOM_OPTION: Branch = Branch::list(
-    "custom",
-    &[&CUSTOM_OPTION_CODE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&CUSTOM_OPTION_VALUE),
-        Item::Leaf(&CUSTOM_OPTION_ENCODING),
-    ],
-    "Another DHCP option, sent whether or not the client requests it.",
-);
-
-/// The server from which clients load their boot file (`siaddr`).
-pub static NEXT_SERVER: Leaf = Leaf::new(
-    "next-server",
-    Kind::Address,
-    "The TFTP server from which clients load their boot file.",
-);
-
-/// The boot file of the clients that match no `boot-client`.
-pub static BOOT_FILE: Leaf = Leaf::new(
-    "boot-file",
-    Kind::Text,
-    "The file name or URL for network boot, unless a boot-client matches.",
-);
-
-impl Keyword for BootClientType {
-    const WORDS: &[(&str, Self)] = &[
-        ("bios", Self::Bios),
-        ("uefi-x86", Self::UefiX86),
-        ("uefi-x64", Self::UefiX64),
-        ("uefi-arm64", Self::UefiArm64),
-        ("uefi-x64-http", Self::UefiX64Http),
-        ("uefi-arm64-http", Self::UefiArm64Http),
-        ("ipxe", Self::Ipxe),
-    ];
+pub(crate) fn is_client(interface: &Block) -> bool {
+    interface.value_texts(&DHCP_CLIENT).any(|it| it == "v4")
 }
 
-/// Key of a `boot-client` entry: the firmware or boot loader.
-pub static BOOT_CLIENT_TYPE: Leaf = Leaf::new(
-    "type",
-    Kind::Choice(keywords::<BootClientType>),
-    "The client's firmware or boot loader.",
-);
+/// The enabled DHCP servers of a network-interface, each as its `address` block and its `host-service` block.
+pub(crate) fn dhcp_server_entries(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
+    let entries = interface.blocks(&ADDRESS).flat_map(|address| {
+        address
+            .blocks(&PER_ADDRESS_HOST_SERVICE)
+            .map(move |entry| (address, entry))
+    });
+    entries.filter(|(_, entry)| entry.key() == DHCP_SERVER && entry.is_true(&HOST_SERVICE_ENABLED))
+}
 
-/// The boot file of a `boot-client` entry.
-pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
-    "boot-file",
-    Kind::Text,
-    "The file name or URL for these clients.",
-)
-.required();
+pub(super) fn read_dhcp_role(interface: &Block) -> Result<DhcpRole, Problem> {
+    if is_client(interface) {
+        return Ok(DhcpRole::Client);
+    }
+    if let Some((address, entry)) = dhcp_server_entries(interface).next() {
+        let server = DhcpServer::from_block(entry, address)?;
+        return Ok(DhcpRole::Server(Box::new(server)));
+    }
+    let servers = interface.get_all(&DHCP_RELAY)?;
+    let address = interface
+        .blocks(&ADDRESS)
+        .find_map(|it| it.get_if_valid(&IP_ADDRESS))
+        .filter(|_| !servers.is_empty());
+    Ok(address.map_or(DhcpRole::Disabled, |address| {
+        DhcpRole::Relay(DhcpRelay { address, servers })
+    }))
+}
 
-/// The boot file for one type of firmware or boot loader.
-pub static BOOT_FILE_BY_CLIENT_TYPE: Branch = Branch::list(
-    "boot-client",
-    &[&BOOT_CLIENT_TYPE],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&CLIENT_BOOT_FILE)],
-    "The network boot file for one type of client.",
-);
+pub(crate) fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
+    let net = address
+        .get_if_valid(&IP_ADDRESS)
+        .zip(address.get_if_valid(&PREFIX_LENGTH))
+        .and_then(|(ip, length)| Ipv4Net::new(ip, length).ok());
+    net.ok_or_else(|| {
+        entry.block_problem(
+            "a DHCP server needs an IPv4 subnet",
+            "put it below an IPv4 address with a prefix-length",
+        )
+    })
+}
 
-/// Builds a list of schema items: the given ones, followed by those of the DHCP options.
-macro_rules! with_options {
-    ($($item:expr),* $(,)?) => {
-        &[
-            $($item,)*
-            Item::Leaf(&$crate::schema::dhcp::DEFAULT_ROUTERS),
-            Item::Leaf(&$crate::schema::dhcp::DOMAIN_SERVER),
-            Item::Leaf(&$crate::schema::dhcp::NTP_SERVER),
-            Item::Leaf(&$crate::schema::dhcp::SMTP_SERVER),
-            Item::Leaf(&$crate::schema::dhcp::POP_SERVER),
-            Item::Leaf(&$crate::schema::dhcp::DOMAIN_NAME),
-            Item::Leaf(&$crate::schema::dhcp::INTERFACE_MTU),
-            Item::Leaf(&$crate::schema::dhcp::NEXT_SERVER),
-            Item::Leaf(&$crate::schema::dhcp::BOOT_FILE),
-            Item::Branch(&$crate::schema::dhcp::BOOT_FILE_BY_CLIENT_TYPE),
-            Item::Branch(&$crate::schema::dhcp::CLIENT_ROUTE),
-            Item::Branch(&$crate::schema::dhcp::CUSTOM_OPTION),
-        ]
+/// The assignments of the DHCP server `entry`. Those within a pool inherit its options.
+fn read_assignments(
+    entry: &Block,
+    pools: &[DhcpPool],
+) -> Result<BTreeMap<Ipv4Addr, DhcpAssignment>, Problem> {
+    let (mut all, no_options) = (BTreeMap::new(), DhcpOptions::default());
+    let pools = entry
+        .blocks(&ADDRESS_POOL)
+        .zip(pools.iter().map(|it| &it.options));
+    for (parent, inherited) in [(entry, &no_options)].into_iter().chain(pools) {
+        for block in parent.blocks(&STATIC_ASSIGNMENT) {
+            all.insert(
+                block.get(&ASSIGNED_ADDRESS)?,
+                DhcpAssignment::from_block(block, inherited)?,
+            );
+        }
+    }
+    Ok(all)
+}
+
+pub(crate) fn client_identity_of(assignment: &Block) -> Result<DhcpClientIdentity, Problem> {
+    let identifier = assignment.get_if_valid::<String>(&CLIENT_IDENTIFIER);
+    match (assignment.get_if_valid(&LINK_LAYER_ADDRESS), identifier) {
+        (Some(mac), None) => Ok(DhcpClientIdentity::Mac(mac)),
+        (None, Some(id)) => Ok(DhcpClientIdentity::Identifier(encode_client_identifier(
+            &id,
+        ))),
+        _ => Err(assignment.block_problem(
+            "it must identify one host",
+            "set either link-layer-address or client-identifier",
+        )),
+    }
+}
+
+/// Encodes a client identifier that is written as text, or as two or more hexadecimal bytes.
+pub(crate) fn encode_client_identifier(text: &str) -> Vec<u8> {
+    let bytes = parse_hex_bytes(text).filter(|it| it.len() > 1);
+    bytes.unwrap_or_else(|| text.into())
+}
+
+fn read_address_lists(block: &Block) -> Result<BTreeMap<u8, Vec<Ipv4Addr>>, Problem> {
+    let lists = ADDRESS_LIST_OPTIONS
+        .iter()
+        .filter(|(_, leaf)| block.has(leaf));
+    lists
+        .map(|(code, leaf)| Ok((*code, block.get_all(leaf)?)))
+        .collect()
+}
+
+fn read_client_routes(block: &Block) -> Result<BTreeMap<Ipv4Net, Ipv4Addr>, Problem> {
+    let mut routes = BTreeMap::new();
+    for route in block.blocks(&CLIENT_ROUTE) {
+        if let IpNet::V4(prefix) = route.get(&ROUTE_DESTINATION)? {
+            routes.insert(prefix, route.get(&ROUTE_GATEWAY)?);
+        }
+    }
+    Ok(routes)
+}
+
+pub(super) fn read_custom_options(
+    block: &Block,
+    list: &'static Branch,
+) -> Result<BTreeMap<u8, Vec<u8>>, Problem> {
+    let option = |it: &Block| Ok((it.get(&CUSTOM_OPTION_CODE)?, encode_custom_option(it)?));
+    block.blocks(list).map(option).collect()
+}
+
+pub(crate) fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
+    let kind: String = custom
+        .get_if_valid(&CUSTOM_OPTION_ENCODING)
+        .unwrap_or_default();
+    let encode_one = |text: &str| {
+        Some(match kind.as_str() {
+            "uint8" => vec![text.parse().ok()?],
+            "uint16" => text.parse::<u16>().ok()?.to_be_bytes().into(),
+            "uint32" => text.parse::<u32>().ok()?.to_be_bytes().into(),
+            "int32" => text.parse::<i32>().ok()?.to_be_bytes().into(),
+            "boolean" => vec![text.parse::<bool>().ok()?.into()],
+            "ipv4-address" => text.parse::<Ipv4Addr>().ok()?.octets().into(),
+            "binary" => parse_hex_bytes(text)?,
+            _ => text.into(),
+        })
     };
+    let problem = |reason: &str, fix| custom.leaf_problem(&CUSTOM_OPTION_VALUE, reason, fix);
+    let values: Option<Vec<Vec<u8>>> = custom
+        .value_texts(&CUSTOM_OPTION_VALUE)
+        .map(encode_one)
+        .collect();
+    let Some(values) = values else {
+        let reason = format!("a value is not of type {kind}");
+        return Err(problem(&reason, "correct it, or the encoded-type"));
+    };
+    if kind == "string" && values.len() > 1 {
+        let reason = "an option cannot be an array of strings";
+        return Err(problem(reason, "keep one value"));
+    }
+    Ok(values.concat())
 }
-pub(crate) use with_options;
 
-/// Key of a DHCP `static-assignment` entry: the reserved address.
-pub static ASSIGNED_ADDRESS: Leaf = Leaf::new("address", Kind::Address, "The host's address.");
-
-/// The MAC address (`chaddr`) that identifies the host of a static DHCP assignment.
-pub static LINK_LAYER_ADDRESS: Leaf =
-    Leaf::new("link-layer-address", Kind::Mac, "The host's MAC address.");
-
-/// The client identifier (option 61) that identifies the host of a static DHCP assignment.
-pub static CLIENT_IDENTIFIER: Leaf = Leaf::new(
-    "client-identifier",
-    Kind::Text,
-    "The host's client identifier, as text or as hexadecimal bytes with colons.",
-);
-
-/// The name of the host of a static DHCP assignment.
-pub static ASSIGNED_HOST_NAME: Leaf = Leaf::new(
-    "host-name",
-    Kind::Name,
-    "The host's name in DHCP replies and in the domain-name; no client can take it.",
-);
-
-/// An address that the DHCP server reserves for one host.
-pub static STATIC_ASSIGNMENT: Branch = Branch::list(
-    "static-assignment",
-    &[&ASSIGNED_ADDRESS],
-    with_options![
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&LINK_LAYER_ADDRESS),
-        Item::Leaf(&CLIENT_IDENTIFIER),
-        Item::Leaf(&ASSIGNED_HOST_NAME)
-    ],
-    "An address that the DHCP server reserves for one host.",
-);
-
-/// Key of a DHCP `address-pool` entry: its first address.
-pub static START_ADDRESS: Leaf = Leaf::new("start-address", Kind::Address, "The first address.");
-
-/// The last address of a DHCP address pool.
-pub static END_ADDRESS: Leaf =
-    Leaf::new("end-address", Kind::Address, "The last address.").required();
-
-/// A range of addresses that the DHCP server leases.
-pub static ADDRESS_POOL: Branch = Branch::list(
-    "address-pool",
-    &[&START_ADDRESS],
-    with_options![
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&END_ADDRESS),
-        Item::Branch(&STATIC_ASSIGNMENT)
-    ],
-    "A range of addresses that the DHCP server leases.",
-);
-
-/// The `service-type` of the DHCP server.
-pub const DHCP_SERVER: &str = "dhcp-server";
-
-/// The items of a host-service that only the DHCP server has.
-pub static DHCP_SERVER_SCHEMA_ITEMS: &[Item] = with_options![
-    Item::Leaf(&SERVER_NAME),
-    Item::Leaf(&MAX_LEASE_TIME),
-    Item::Leaf(&MAX_LEASES_PER_HOST),
-    Item::Branch(&ADDRESS_POOL),
-    Item::Branch(&STATIC_ASSIGNMENT)
-];
+/// Parses colon-separated hexadecimal bytes, such as `01:c0`.
+pub(crate) fn parse_hex_bytes(text: &str) -> Option<Vec<u8>> {
+    let is_pair = |it: &str| it.len() == 2 && !it.starts_with('+');
+    let parse = |it: &str| u8::from_str_radix(it, 16).ok().filter(|_| is_pair(it));
+    text.split(':').map(parse).collect()
+}

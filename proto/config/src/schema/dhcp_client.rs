@@ -1,82 +1,74 @@
-//! Schema of the DHCP client's settings.
+//! The DHCP client.
 
-use super::dhcp::{CUSTOM_OPTION_CODE, CUSTOM_OPTION_ENCODING, CUSTOM_OPTION_VALUE};
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use std::collections::BTreeMap;
 
-/// The identifier (option 61) that the DHCP client sends.
-pub static SENT_CLIENT_IDENTIFIER: Leaf = Leaf::new(
-    "client-identifier",
-    Kind::Text,
-    "The client identifier (option 61), as text or as hexadecimal bytes with colons; by default one that is unique to the cluster.",
-);
+use super::declare::{flag, leaf, number};
+use super::dhcp::{
+    CUSTOM_OPTION_CODE, CUSTOM_OPTION_ENCODING, CUSTOM_OPTION_VALUE, encode_client_identifier,
+    read_custom_options,
+};
+use super::{DESCRIPTION, Kind};
+use crate::candidate::Block;
+use crate::problem::Problem;
 
-/// The vendor class identifier (option 60) that the DHCP client sends.
-pub static SENT_VENDOR_CLASS: Leaf = Leaf::new(
-    "vendor-class",
-    Kind::Text,
-    "The vendor class identifier (option 60).",
-);
+section! {
+    /// The settings of the DHCP client on one interface.
+    pub struct DhcpClient(block);
 
-/// The host name (option 12) that the DHCP client sends.
-pub static SENT_HOST_NAME: Leaf =
-    Leaf::new("host-name", Kind::DottedName, "The host name (option 12).");
+    /// What an interface with dhcp v4 sends to the server, and what it takes from a lease.
+    CLIENT_SETTINGS = container("dhcp-client") {
+        /// The client identifier (option 61), as text or as hexadecimal bytes with colons; by default one that is
+        /// unique to the cluster.
+        SENT_CLIENT_IDENTIFIER = leaf("client-identifier", Kind::Text);
+        /// The vendor class identifier (option 60).
+        SENT_VENDOR_CLASS = leaf("vendor-class", Kind::Text);
+        /// The host name (option 12).
+        SENT_HOST_NAME = leaf("host-name", Kind::DottedName);
+        /// A further code for the parameter request list (option 55), if the provider expects it.
+        REQUEST_OPTION = number("request-option", 1, 254).repeatable() => requested_options: Vec<u8>;
+        /// Whether the client probes a new address by ARP, and declines it if another host answers.
+        ARP_PROBE_NEW_ADDRESS = flag("check-address").default("true") => arp_probes_new_address: bool;
+        /// Whether the client requests and uses classless static routes (option 121).
+        USE_CLASSLESS_ROUTES = flag("use-routes").default("true") => uses_classless_routes: bool;
+        /// Whether the MTU of a lease (option 26) lowers that of the interface.
+        USE_MTU = flag("use-mtu").default("true") => uses_leased_mtu: bool;
+        CLIENT_CUSTOM_OPTION;
+    }
 
-/// The further codes in the DHCP client's parameter request list (option 55).
-pub static REQUEST_OPTION: Leaf = Leaf::new(
-    "request-option",
-    Kind::number(1, 254),
-    "A further code for the parameter request list (option 55), if the provider expects it.",
-)
-.with_multiple_values();
+    derived {
+        /// The configured client identifier (option 61).
+        identifier: Option<Vec<u8>> = client_identifier_bytes(block);
+        /// The encoded host name, vendor class and custom options, by option code.
+        options: BTreeMap<u8, Vec<u8>> = read_sent_options(block)?;
+    }
+}
 
-/// Whether the DHCP client probes a new address by ARP.
-pub static ARP_PROBE_NEW_ADDRESS: Leaf = Leaf::new(
-    "check-address",
-    Kind::Flag,
-    "Whether the client probes a new address by ARP, and declines it if another host answers.",
-)
-.default("true");
+branches! {
+    /// Another DHCP option that the client sends.
+    CLIENT_CUSTOM_OPTION = list("custom") {
+        CUSTOM_OPTION_CODE;
+        DESCRIPTION;
+        CUSTOM_OPTION_VALUE;
+        CUSTOM_OPTION_ENCODING;
+    }
+}
 
-/// Whether the DHCP client uses classless static routes (option 121).
-pub static USE_CLASSLESS_ROUTES: Leaf = Leaf::new(
-    "use-routes",
-    Kind::Flag,
-    "Whether the client requests and uses classless static routes (option 121).",
-)
-.default("true");
+pub(crate) fn client_identifier_bytes(client: &Block) -> Option<Vec<u8>> {
+    client
+        .value_texts(&SENT_CLIENT_IDENTIFIER)
+        .next()
+        .map(encode_client_identifier)
+}
 
-/// Whether the MTU of a lease (option 26) lowers that of the interface.
-pub static USE_MTU: Leaf = Leaf::new(
-    "use-mtu",
-    Kind::Flag,
-    "Whether the MTU of a lease (option 26) lowers that of the interface.",
-)
-.default("true");
-
-/// A custom option that the DHCP client sends, identified by its code.
-pub static CLIENT_CUSTOM_OPTION: Branch = Branch::list(
-    "custom",
-    &[&CUSTOM_OPTION_CODE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&CUSTOM_OPTION_VALUE),
-        Item::Leaf(&CUSTOM_OPTION_ENCODING),
-    ],
-    "Another DHCP option that the client sends.",
-);
-
-/// The `dhcp-client` container of a network-interface.
-pub static CLIENT_SETTINGS: Branch = Branch::container(
-    "dhcp-client",
-    &[
-        Item::Leaf(&SENT_CLIENT_IDENTIFIER),
-        Item::Leaf(&SENT_VENDOR_CLASS),
-        Item::Leaf(&SENT_HOST_NAME),
-        Item::Leaf(&REQUEST_OPTION),
-        Item::Leaf(&ARP_PROBE_NEW_ADDRESS),
-        Item::Leaf(&USE_CLASSLESS_ROUTES),
-        Item::Leaf(&USE_MTU),
-        Item::Branch(&CLIENT_CUSTOM_OPTION),
-    ],
-    "What an interface with dhcp v4 sends to the server, and what it takes from a lease.",
-);
+fn read_sent_options(client: &Block) -> Result<BTreeMap<u8, Vec<u8>>, Problem> {
+    let mut options = BTreeMap::new();
+    for (code, leaf) in [(12, &SENT_HOST_NAME), (60, &SENT_VENDOR_CLASS)] {
+        options.extend(
+            client
+                .find::<String>(leaf)?
+                .map(|it| (code, it.into_bytes())),
+        );
+    }
+    options.extend(read_custom_options(client, &CLIENT_CUSTOM_OPTION)?);
+    Ok(options)
+}

@@ -1,117 +1,138 @@
-//! Schema of the DNS forwarder's domains and static records.
+//! The upstream resolvers, and the DNS forwarder's domains and static records. Typed names are in lower case, without a
+//! trailing dot.
 
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use std::collections::BTreeMap;
 
-/// The key of the `dns domain` and `dns record` lists, and of the hosts that a record names.
-pub static DNS_NAME: Leaf = Leaf::new("name", Kind::HostName, "A fully qualified DNS name.");
+use super::declare::{flag, leaf, number};
+use super::{Branch, DESCRIPTION, Kind};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{DnsDomain, DnsRecord, SubnetReference};
 
-/// The DNS servers of one domain.
-pub static DNS_DOMAIN_SERVER: Leaf = Leaf::new(
-    "server",
-    Kind::Address,
-    "A DNS server for the domain; by default the upstream resolvers.",
-)
-.with_multiple_values();
+section! {
+    /// The DNS forwarder's exceptions to querying the upstream resolvers: domains with their own servers or with local
+    /// answers only, and static records.
+    #[derive(Default)]
+    pub struct DnsOverrides(block);
 
-/// Whether the DNS forwarder alone answers for a domain.
-pub static DNS_DOMAIN_LOCAL_ONLY: Leaf = Leaf::new(
-    "local",
-    Kind::Flag,
-    "Whether the domain has only records and DHCP clients, so that no query for it is forwarded.",
-)
-.default("false");
+    /// The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.
+    DNS = container("dns") {
+        /// An upstream resolver; by default those of the interfaces with dhcp v4.
+        DNS_SERVER = leaf("server", Kind::Address).repeatable();
+        DNS_DOMAIN;
+        DNS_RECORD;
+    }
 
-/// A domain whose queries have a destination of their own.
-pub static DNS_DOMAIN: Branch = Branch::list(
-    "domain",
-    &[&DNS_NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&DNS_DOMAIN_SERVER),
-        Item::Leaf(&DNS_DOMAIN_LOCAL_ONLY),
-    ],
-    "Where the DNS forwarder sends the queries for a domain and its subdomains.",
-);
+    derived {
+        /// The destination of the queries for each domain and its subdomains.
+        domains: BTreeMap<String, DnsDomain> = by_name(block, &DNS_DOMAIN, read_domain)?;
+        /// The static records of each name.
+        records: BTreeMap<String, Vec<DnsRecord>> = by_name(block, &DNS_RECORD, read_records)?;
+        /// The names that have the addresses of a host in an interface's subnets. `records` has the current ones.
+        subnet_hosts: Vec<(String, SubnetReference)> = read_subnet_hosts(block);
+    }
+}
 
-/// The addresses of a static DNS record.
-pub static RECORD_ADDRESS: Leaf = Leaf::new(
-    "address",
-    Kind::AddressOrHost,
-    "An A or AAAA record, with its PTR record; repeat the line for several.",
-)
-.with_multiple_values();
+branches! {
+    /// Where the DNS forwarder sends the queries for a domain and its subdomains.
+    DNS_DOMAIN = list("domain") {
+        /// A fully qualified DNS name.
+        DNS_NAME = leaf("name", Kind::HostName);
+        DESCRIPTION;
+        /// A DNS server for the domain; by default the upstream resolvers.
+        DNS_DOMAIN_SERVER = leaf("server", Kind::Address).repeatable();
+        /// Whether the domain has only records and DHCP clients, so that no query for it is forwarded.
+        DNS_DOMAIN_LOCAL_ONLY = flag("local").default("false");
+    }
 
-/// The canonical name of an alias.
-pub static CNAME_TARGET: Leaf = Leaf::new(
-    "alias-of",
-    Kind::HostName,
-    "A CNAME record: the name of another record or of a DHCP client.",
-);
+    /// A name that the DNS forwarder answers itself.
+    DNS_RECORD = list("record") {
+        DNS_NAME;
+        DESCRIPTION;
+        /// An A or AAAA record, with its PTR record; repeat the line for several.
+        RECORD_ADDRESS = leaf("address", Kind::AddressOrHost).repeatable();
+        /// A CNAME record: the name of another record or of a DHCP client.
+        CNAME_TARGET = leaf("alias-of", Kind::HostName);
+        /// A TXT record of up to 255 bytes; repeat the line for several.
+        TXT_RECORD_TEXT = leaf("text", Kind::Text).repeatable();
+        MAIL_EXCHANGER;
+        SRV_RECORD;
+    }
 
-/// The TXT records of a name.
-pub static TXT_RECORD_TEXT: Leaf = Leaf::new(
-    "text",
-    Kind::Text,
-    "A TXT record of up to 255 bytes; repeat the line for several.",
-)
-.with_multiple_values();
+    /// An MX record: a host that accepts mail for the name.
+    MAIL_EXCHANGER = list("mail-exchanger") {
+        DNS_NAME;
+        DESCRIPTION;
+        /// Clients try the host with the lowest value first.
+        MX_OR_SRV_PRIORITY = number("priority", 0, 65_535).default("10");
+    }
 
-/// The priority of a mail exchanger or of a service's host.
-pub static MX_OR_SRV_PRIORITY: Leaf = Leaf::new(
-    "priority",
-    Kind::number(0, 65_535),
-    "Clients try the host with the lowest value first.",
-)
-.default("10");
+    /// An SRV record: a host that provides the service.
+    SRV_RECORD = list("service-target") {
+        DNS_NAME;
+        DESCRIPTION;
+        /// The port of the service on this host.
+        SRV_PORT = number("port", 1, 65_535).required();
+        MX_OR_SRV_PRIORITY;
+        /// The host's share among those of the same priority.
+        SRV_WEIGHT = number("weight", 0, 65_535).default("0");
+    }
+}
 
-/// The MX records of a name.
-pub static MAIL_EXCHANGER: Branch = Branch::list(
-    "mail-exchanger",
-    &[&DNS_NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MX_OR_SRV_PRIORITY)],
-    "An MX record: a host that accepts mail for the name.",
-);
+pub(crate) fn canonical_name(text: &str) -> String {
+    text.trim_end_matches('.').to_ascii_lowercase()
+}
 
-/// The port of an SRV record.
-pub static SRV_PORT: Leaf = Leaf::new(
-    "port",
-    Kind::number(1, 65_535),
-    "The port of the service on this host.",
-)
-.required();
+fn by_name<T>(
+    dns: &Block,
+    list: &'static Branch,
+    read: fn(&Block) -> Result<T, Problem>,
+) -> Result<BTreeMap<String, T>, Problem> {
+    dns.blocks(list)
+        .map(|it| Ok((canonical_name(it.key()), read(it)?)))
+        .collect()
+}
 
-/// The weight of an SRV record.
-pub static SRV_WEIGHT: Leaf = Leaf::new(
-    "weight",
-    Kind::number(0, 65_535),
-    "The host's share among those of the same priority.",
-)
-.default("0");
+fn read_domain(entry: &Block) -> Result<DnsDomain, Problem> {
+    let servers = entry.get_all(&DNS_DOMAIN_SERVER)?;
+    Ok(if entry.get(&DNS_DOMAIN_LOCAL_ONLY)? {
+        DnsDomain::Local
+    } else if servers.is_empty() {
+        DnsDomain::Upstream
+    } else {
+        DnsDomain::Servers(servers)
+    })
+}
 
-/// The SRV records of a name.
-pub static SRV_RECORD: Branch = Branch::list(
-    "service-target",
-    &[&DNS_NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&SRV_PORT),
-        Item::Leaf(&MX_OR_SRV_PRIORITY),
-        Item::Leaf(&SRV_WEIGHT),
-    ],
-    "An SRV record: a host that provides the service.",
-);
+fn read_subnet_hosts(dns: &Block) -> Vec<(String, SubnetReference)> {
+    let mut all = Vec::new();
+    for entry in dns.blocks(&DNS_RECORD) {
+        let hosts = entry.subnet_references(&RECORD_ADDRESS).into_iter();
+        all.extend(hosts.map(|it| (canonical_name(entry.key()), it)));
+    }
+    all
+}
 
-/// The static DNS records of one name.
-pub static DNS_RECORD: Branch = Branch::list(
-    "record",
-    &[&DNS_NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&RECORD_ADDRESS),
-        Item::Leaf(&CNAME_TARGET),
-        Item::Leaf(&TXT_RECORD_TEXT),
-        Item::Branch(&MAIL_EXCHANGER),
-        Item::Branch(&SRV_RECORD),
-    ],
-    "A name that the DNS forwarder answers itself.",
-);
+fn read_records(entry: &Block) -> Result<Vec<DnsRecord>, Problem> {
+    let addresses = entry.get_all(&RECORD_ADDRESS)?.into_iter();
+    let mut records: Vec<_> = addresses.map(DnsRecord::Address).collect();
+    let target: Option<String> = entry.find(&CNAME_TARGET)?;
+    records.extend(target.map(|it| DnsRecord::AliasOf(canonical_name(&it))));
+    let texts = entry.get_all(&TXT_RECORD_TEXT)?;
+    records.extend(texts.into_iter().map(DnsRecord::Text));
+    for exchanger in entry.blocks(&MAIL_EXCHANGER) {
+        records.push(DnsRecord::MailExchanger {
+            host: canonical_name(exchanger.key()),
+            priority: exchanger.get(&MX_OR_SRV_PRIORITY)?,
+        });
+    }
+    for target in entry.blocks(&SRV_RECORD) {
+        records.push(DnsRecord::Service {
+            host: canonical_name(target.key()),
+            port: target.get(&SRV_PORT)?,
+            priority: target.get(&MX_OR_SRV_PRIORITY)?,
+            weight: target.get(&SRV_WEIGHT)?,
+        });
+    }
+    Ok(records)
+}

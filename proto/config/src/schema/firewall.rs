@@ -1,9 +1,20 @@
-//! Schema of `firewall`, `address-set` and `port-set`.
+//! `firewall`, `address-set` and `port-set`.
 
+use core::time::Duration;
+
+use types::Name;
+use types::shaping::{Marking, Priority};
+
+use super::ChangeImpact::Flow;
 use super::authority::NAME;
-use super::{Branch, ConditionValueKind, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, keywords};
-use crate::valid::{AssertionExpectation, RateLimitScope, RuleAction};
+use super::declare::{choice, flag, leaf, number};
+use super::dns::canonical_name;
+use super::host::HOST;
+use super::{Branch, ConditionValueKind, DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{AddressMatch, Host, IcmpType, IpProtocol, Negatable, PortMatch};
+use crate::value::Section;
 
 /// The maximum number of enabled firewall rules.
 pub const MAX_RULES: usize = 20_000;
@@ -14,250 +25,235 @@ pub const MAX_ADDRESS_SET_HOST_NAMES: usize = 1_000;
 /// The maximum nesting depth of address-sets and port-sets.
 pub const MAX_SET_NESTING_DEPTH: usize = 8;
 
-impl Keyword for RuleAction {
-    const WORDS: &[(&str, Self)] = &[
-        ("allow", Self::Allow),
-        ("drop", Self::Drop),
-        ("reject", Self::Reject),
-    ];
+section! {
+    /// The firewall's ordered rules and assertions, with the address-sets and port-sets that they refer to.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct Firewall(block);
+
+    /// The firewall, and the hosts and sets that it names.
+    FIREWALL_SETTINGS = group() {
+        HOST => hosts: Vec<Host>;
+        ADDRESS_SET => address_sets: Vec<AddressSet>;
+        PORT_SET => port_sets: Vec<PortSet>;
+        FIREWALL;
+    }
+
+    /// Ordered rules. The first match decides; without one, the access policy of the service does.
+    FIREWALL = container("firewall") {
+        RULE;
+        REACHABILITY_ASSERTION => assertions: Vec<ReachabilityAssertion>;
+    }
+
+    derived {
+        /// The enabled rules, in ascending order of their numbers.
+        rules: Vec<FirewallRule> = enabled_rules(block.child_or_self(&FIREWALL), &RULE, |it: &FirewallRule| it.number)?;
+    }
 }
 
-impl Keyword for RateLimitScope {
-    const WORDS: &[(&str, Self)] = &[("rule", Self::Rule), ("source", Self::Source)];
+/// The enabled entries of a list of firewall or NAT rules, in ascending order.
+pub(super) fn enabled_rules<T: Section>(
+    parent: &Block,
+    list: &'static Branch,
+    number: fn(&T) -> u32,
+) -> Result<Vec<T>, Problem> {
+    let mut rules = parent.map_blocks_where(list, &RULE_ENABLED, true, T::read_section)?;
+    rules.sort_by_key(number);
+    Ok(rules)
 }
 
-impl Keyword for AssertionExpectation {
-    const WORDS: &[(&str, Self)] = &[("never", Self::Never), ("always", Self::Always)];
+section! {
+    /// A numbered firewall rule, with its conditions and action.
+    #[non_exhaustive]
+    pub struct FirewallRule(block);
+
+    /// A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an
+    /// omitted one matches everything.
+    RULE = list("rule") {
+        /// The rule's position; lower numbers are evaluated first.
+        RULE_NUMBER = number("number", 1, 999_999) => number: u32;
+        DESCRIPTION => description: Option<String>;
+        /// Whether the rule is evaluated.
+        RULE_ENABLED = flag("enabled").default("true").disturbs(Flow);
+        FLOW_CONDITIONS => conditions: FlowConditions;
+        /// What happens to a matching flow. reject also sends a TCP reset or an ICMP error.
+        RULE_ACTION = choice::<RuleAction>("action").required().disturbs(Flow) => action: RuleAction;
+        /// Whether the node logs each flow that the rule decides.
+        RULE_LOG = flag("log").default("false") => log: bool;
+        /// New sessions per second among the matching flows. Such a rule admits nothing itself; later rules or the
+        /// service decide.
+        RATE_LIMIT = number("rate-limit", 1, 10_000_000) => max_new_sessions_per_second: Option<u32>;
+        /// Whether rate-limit applies to the whole rule, or to each IPv4 source address and IPv6 /64.
+        RATE_LIMIT_SCOPE = choice::<RateLimitScope>("rate-limit-per").default("rule")
+            => rate_limit_scope: RateLimitScope;
+        /// The priority of an allow rule's sessions on a shaped uplink.
+        RULE_PRIORITY = choice::<Priority>("priority").default("normal");
+        /// The DSCP that an allow rule writes into both directions of its sessions; by default packets keep theirs.
+        RULE_DSCP = leaf("dscp", Kind::NumberOr { min: 0, max: 63, words: &["ef", "le", "cs0",
+            "cs1", "cs2", "cs3", "cs4", "cs5", "cs6", "cs7", "af11", "af12", "af13", "af21", "af22",
+            "af23", "af31", "af32", "af33", "af41", "af42", "af43"] });
+    }
+
+    derived {
+        /// The priority and DSCP of the sessions that the rule allows.
+        marking: Marking = Marking::new(
+            block.get(&RULE_PRIORITY)?,
+            block.find::<String>(&RULE_DSCP)?.as_deref().and_then(parse_dscp),
+        );
+    }
 }
 
-const fn condition_leaf(name: &'static str, kind: ConditionValueKind, help: &'static str) -> Leaf {
-    Leaf::new_affecting_sessions(name, Kind::Condition(kind), help).with_multiple_values()
+keywords! {
+    /// The action that a firewall rule takes on a matching flow.
+    pub enum RuleAction {
+        /// Allows the flow, unless a denial holds that the rule does not name.
+        Allow = "allow",
+        /// Drops the flow's packets silently.
+        Drop = "drop",
+        /// Drops the flow's packets, and sends a TCP reset or an ICMP error.
+        Reject = "reject",
+    }
 }
 
-/// A configured member of an address-set.
-pub static ADDRESS_SET_MEMBER: Leaf = Leaf::new_affecting_sessions(
-    "address",
-    Kind::Member(ConditionValueKind::Addresses),
-    "Members of the set; repeat the line for several.",
-)
-.with_multiple_values();
+keywords! {
+    /// Whether a firewall rule's rate limit applies to the whole rule or to each source.
+    pub enum RateLimitScope {
+        /// One rate limit applies to all sources together.
+        Rule = "rule",
+        /// The rate limit applies separately to each IPv4 source address or IPv6 /64.
+        Source = "source",
+    }
+}
 
-/// A DNS name in an address-set.
-pub static ADDRESS_SET_HOST_NAME: Leaf = Leaf::new_affecting_sessions(
-    "host-name",
-    Kind::HostName,
-    "A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.",
-)
-.with_multiple_values();
+section! {
+    /// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
+    #[non_exhaustive]
+    pub struct ReachabilityAssertion(block);
 
-/// The URL from which an address-set downloads further members.
-pub static ADDRESS_SET_URL: Leaf = Leaf::new_affecting_sessions(
-    "url",
-    Kind::UrlWithQuery,
-    "A list of further members to download, with one address, prefix or range on each line.",
-);
+    /// A statement about who reaches what. A commit that breaks it is refused.
+    REACHABILITY_ASSERTION = list("assertion") {
+        NAME => name: Name;
+        DESCRIPTION => description: Option<String>;
+        FLOW_CONDITIONS => conditions: FlowConditions;
+        /// Whether the policy must allow none (never) or all (always) of the matching flows.
+        ASSERTION_EXPECTATION = choice::<AssertionExpectation>("reaches").required()
+            => expectation: AssertionExpectation;
+    }
+}
 
-/// The interval between two downloads of an address-set's URL.
-pub static ADDRESS_SET_REFRESH_INTERVAL: Leaf = Leaf::new(
-    "refresh-interval",
-    Kind::number(5, 604_800),
-    "The time between two downloads of the url.",
-)
-.default_with_unit("3600", "s");
+keywords! {
+    /// Whether a firewall assertion requires that none or all of its flows are allowed.
+    pub enum AssertionExpectation {
+        /// None of the assertion's flows may be allowed.
+        Never = "never",
+        /// All of the assertion's flows must be allowed.
+        Always = "always",
+    }
+}
 
-/// A named set of addresses.
-pub static ADDRESS_SET: Branch = Branch::list(
-    "address-set",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ADDRESS_SET_MEMBER),
-        Item::Leaf(&ADDRESS_SET_HOST_NAME),
-        Item::Leaf(&ADDRESS_SET_URL),
-        Item::Leaf(&ADDRESS_SET_REFRESH_INTERVAL),
-    ],
-    "Addresses that firewall rules, assertions and other sets refer to by name.",
-);
+section! {
+    /// The conditions of a firewall rule or assertion. A flow matches a list if it matches none of the negated terms, and
+    /// one of the plain terms if there are any. It must match every list.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub struct FlowConditions(block);
 
-/// A member of a port-set.
-pub static PORT_SET_MEMBER: Leaf = Leaf::new_affecting_sessions(
-    "port",
-    Kind::Member(ConditionValueKind::Ports),
-    "Members of the set; repeat the line for several.",
-)
-.with_at_least_one_value();
+    /// The conditions of firewall rules, assertions and NAT rules.
+    FLOW_CONDITIONS = group() {
+        /// The sender's tenant, or a parent of it.
+        TENANT = condition("tenant", ConditionValueKind::Tenant) => tenants: Vec<Negatable<Name>>;
+        /// The network-interface on which the flow arrives.
+        INGRESS_INTERFACE = condition("ingress-interface", ConditionValueKind::Interface)
+            => ingress_interfaces: Vec<Negatable<Name>>;
+        /// The network-interface by which the flow leaves. Flows to the router or to a peer have none.
+        EGRESS_INTERFACE = condition("egress-interface", ConditionValueKind::Interface)
+            => egress_interfaces: Vec<Negatable<Name>>;
+        /// The source address, before source NAT.
+        SOURCE = condition("source", ConditionValueKind::Addresses) => sources: Vec<Negatable<AddressMatch>>;
+        /// The destination address after destination NAT. A drop or reject rule also matches the public one.
+        DESTINATION = condition("destination", ConditionValueKind::Addresses)
+            => destinations: Vec<Negatable<AddressMatch>>;
+        /// The IP protocol; icmp includes ICMPv6.
+        PROTOCOL = condition("protocol", ConditionValueKind::Protocol) => protocols: Vec<Negatable<IpProtocol>>;
+        /// The TCP or UDP source port.
+        SOURCE_PORT = condition("source-port", ConditionValueKind::Ports) => source_ports: Vec<Negatable<PortMatch>>;
+        /// The TCP or UDP destination port; rules see it after destination NAT.
+        DESTINATION_PORT = condition("destination-port", ConditionValueKind::Ports)
+            => destination_ports: Vec<Negatable<PortMatch>>;
+        /// The ICMP or ICMPv6 type. Only echo requests open sessions; replies and errors follow their session.
+        ICMP_TYPE = condition("icmp-type", ConditionValueKind::IcmpType) => icmp_types: Vec<Negatable<IcmpType>>;
+    }
+}
 
-/// A named set of ports.
-pub static PORT_SET: Branch = Branch::list(
-    "port-set",
-    &[&NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PORT_SET_MEMBER)],
-    "TCP or UDP ports that firewall rules, assertions and other sets refer to by name.",
-);
+const fn condition(name: &'static str, kind: ConditionValueKind) -> Leaf {
+    leaf(name, Kind::Condition(kind))
+        .repeatable()
+        .disturbs(Flow)
+}
 
-/// A firewall condition that matches the sender's tenant.
-pub static TENANT: Leaf = condition_leaf(
-    "tenant",
-    ConditionValueKind::Tenant,
-    "The sender's tenant, or a parent of it.",
-);
+section! {
+    /// A named set of addresses.
+    #[non_exhaustive]
+    pub struct AddressSet(block);
 
-/// A firewall condition that matches the network-interface on which a flow arrives.
-pub static INGRESS_INTERFACE: Leaf = condition_leaf(
-    "ingress-interface",
-    ConditionValueKind::Interface,
-    "The network-interface on which the flow arrives.",
-);
+    /// Addresses that firewall rules, assertions and other sets refer to by name.
+    ADDRESS_SET = list("address-set") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Members of the set; repeat the line for several.
+        ADDRESS_SET_MEMBER = leaf("address", Kind::Member(ConditionValueKind::Addresses)).repeatable().disturbs(Flow)
+            => addresses: Vec<AddressMatch>;
+        /// A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.
+        ADDRESS_SET_HOST_NAME = leaf("host-name", Kind::HostName).repeatable().disturbs(Flow);
+        /// A list of further members to download, with one address, prefix or range on each line.
+        ADDRESS_SET_URL = leaf("url", Kind::UrlWithQuery).disturbs(Flow) => url: Option<String>;
+        /// The time between two downloads of the url.
+        ADDRESS_SET_REFRESH_INTERVAL = number("refresh-interval", 5, 604_800).default("3600").unit("s")
+            => refresh_interval: Duration;
+    }
 
-/// A firewall condition that matches the network-interface by which a flow leaves.
-pub static EGRESS_INTERFACE: Leaf = condition_leaf(
-    "egress-interface",
-    ConditionValueKind::Interface,
-    "The network-interface by which the flow leaves. Flows to the router or to a peer have none.",
-);
+    derived {
+        /// DNS names whose addresses are members, in lower case and without a trailing dot.
+        host_names: Vec<String> =
+            block.get_all::<String>(&ADDRESS_SET_HOST_NAME)?.iter().map(|it| canonical_name(it)).collect();
+    }
+}
 
-/// A firewall condition that matches the source address, before source NAT.
-pub static SOURCE: Leaf = condition_leaf(
-    "source",
-    ConditionValueKind::Addresses,
-    "The source address, before source NAT.",
-);
+section! {
+    /// A named set of ports.
+    #[non_exhaustive]
+    pub struct PortSet(block);
 
-/// A firewall condition that matches the destination address.
-pub static DESTINATION: Leaf = condition_leaf(
-    "destination",
-    ConditionValueKind::Addresses,
-    "The destination address after destination NAT. A drop or reject rule also matches the public one.",
-);
+    /// TCP or UDP ports that firewall rules, assertions and other sets refer to by name.
+    PORT_SET = list("port-set") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Members of the set; repeat the line for several.
+        PORT_SET_MEMBER = leaf("port", Kind::Member(ConditionValueKind::Ports)).at_least_one().disturbs(Flow)
+            => ports: Vec<PortMatch>;
+    }
+}
 
-/// A firewall condition that matches the IP protocol.
-pub static PROTOCOL: Leaf = condition_leaf(
-    "protocol",
-    ConditionValueKind::Protocol,
-    "The IP protocol; icmp includes ICMPv6.",
-);
+/// Parses a number, or the name of a code point from RFC 2474, RFC 2597, RFC 3246 or RFC 8622.
+fn parse_dscp(text: &str) -> Option<u8> {
+    match text.as_bytes() {
+        b"ef" => Some(46),
+        b"le" => Some(1),
+        [b'c', b's', class @ b'0'..=b'7'] => Some((class - b'0') * 8),
+        [b'a', b'f', class @ b'1'..=b'4', precedence @ b'1'..=b'3'] => {
+            Some((class - b'0') * 8 + (precedence - b'0') * 2)
+        }
+        _ => text.parse().ok(),
+    }
+}
 
-/// A firewall condition that matches the TCP or UDP source port.
-pub static SOURCE_PORT: Leaf = condition_leaf(
-    "source-port",
-    ConditionValueKind::Ports,
-    "The TCP or UDP source port.",
-);
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// A firewall condition that matches the TCP or UDP destination port.
-pub static DESTINATION_PORT: Leaf = condition_leaf(
-    "destination-port",
-    ConditionValueKind::Ports,
-    "The TCP or UDP destination port; rules see it after destination NAT.",
-);
-
-/// A firewall condition that matches the ICMP or `ICMPv6` type.
-pub static ICMP_TYPE: Leaf = condition_leaf(
-    "icmp-type",
-    ConditionValueKind::IcmpType,
-    "The ICMP or ICMPv6 type. Only echo requests open sessions; replies and errors follow their session.",
-);
-
-/// Key of a firewall `rule` entry: its number, which sets the order of evaluation.
-pub static RULE_NUMBER: Leaf = Leaf::new(
-    "number",
-    Kind::number(1, 999_999),
-    "The rule's position; lower numbers are evaluated first.",
-);
-
-/// Whether a firewall rule is evaluated.
-pub static RULE_ENABLED: Leaf =
-    Leaf::new_affecting_sessions("enabled", Kind::Flag, "Whether the rule is evaluated.")
-        .default("true");
-
-/// The action of a firewall rule: allow, drop or reject.
-pub static RULE_ACTION: Leaf = Leaf::new_affecting_sessions(
-    "action",
-    Kind::Choice(keywords::<RuleAction>),
-    "What happens to a matching flow. reject also sends a TCP reset or an ICMP error.",
-)
-.required();
-
-/// Whether a firewall rule logs each flow that it matches.
-pub static RULE_LOG: Leaf = Leaf::new(
-    "log",
-    Kind::Flag,
-    "Whether the node logs each flow that the rule decides.",
-)
-.default("false");
-
-/// The maximum number of new sessions per second that a firewall rule admits.
-pub static RATE_LIMIT: Leaf = Leaf::new(
-    "rate-limit",
-    Kind::number(1, 10_000_000),
-    "New sessions per second among the matching flows. Such a rule admits nothing itself; later rules or the service decide.",
-);
-
-/// Whether a firewall rule's rate limit applies to the whole rule or to each source.
-pub static RATE_LIMIT_SCOPE: Leaf = Leaf::new(
-    "rate-limit-per",
-    Kind::Choice(keywords::<RateLimitScope>),
-    "Whether rate-limit applies to the whole rule, or to each IPv4 source address and IPv6 /64.",
-)
-.default("rule");
-
-/// A numbered firewall rule, with its conditions and action.
-pub static RULE: Branch = Branch::list(
-    "rule",
-    &[&RULE_NUMBER],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&RULE_ENABLED),
-        Item::Leaf(&TENANT),
-        Item::Leaf(&INGRESS_INTERFACE),
-        Item::Leaf(&EGRESS_INTERFACE),
-        Item::Leaf(&SOURCE),
-        Item::Leaf(&DESTINATION),
-        Item::Leaf(&PROTOCOL),
-        Item::Leaf(&SOURCE_PORT),
-        Item::Leaf(&DESTINATION_PORT),
-        Item::Leaf(&ICMP_TYPE),
-        Item::Leaf(&RULE_ACTION),
-        Item::Leaf(&RULE_LOG),
-        Item::Leaf(&RATE_LIMIT),
-        Item::Leaf(&RATE_LIMIT_SCOPE),
-        Item::Leaf(&super::shaping::RULE_PRIORITY),
-        Item::Leaf(&super::shaping::RULE_DSCP),
-    ],
-    "A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an omitted one matches everything.",
-);
-
-/// Whether a firewall assertion requires that none or all of its matching flows are allowed.
-pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
-    "reaches",
-    Kind::Choice(keywords::<AssertionExpectation>),
-    "Whether the policy must allow none (never) or all (always) of the matching flows.",
-)
-.required();
-
-/// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
-pub static REACHABILITY_ASSERTION: Branch = Branch::list(
-    "assertion",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TENANT),
-        Item::Leaf(&INGRESS_INTERFACE),
-        Item::Leaf(&EGRESS_INTERFACE),
-        Item::Leaf(&SOURCE),
-        Item::Leaf(&DESTINATION),
-        Item::Leaf(&PROTOCOL),
-        Item::Leaf(&SOURCE_PORT),
-        Item::Leaf(&DESTINATION_PORT),
-        Item::Leaf(&ICMP_TYPE),
-        Item::Leaf(&ASSERTION_EXPECTATION),
-    ],
-    "A statement about who reaches what. A commit that breaks it is refused.",
-);
-
-/// The `firewall` container, which holds the ordered rules and the assertions.
-pub static FIREWALL: Branch = Branch::container(
-    "firewall",
-    &[Item::Branch(&RULE), Item::Branch(&REACHABILITY_ASSERTION)],
-    "Ordered rules. The first match decides; without one, the access policy of the service does.",
-);
+    #[test]
+    fn dscp_names_have_their_standard_values() {
+        let values = ["ef", "le", "cs0", "cs6", "af11", "af43", "63"].map(parse_dscp);
+        assert_eq!(values, [46, 1, 0, 48, 10, 38, 63].map(Some));
+    }
+}

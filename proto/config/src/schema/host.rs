@@ -1,36 +1,29 @@
-//! Schema of `host`: a machine that rules name by its MAC addresses.
+//! `host`: a machine that rules name by its MAC addresses.
 
-use types::ClusterVersion;
+use std::net::IpAddr;
 
+use types::{ClusterVersion, MacAddr, Name};
+
+use super::ChangeImpact::Flow;
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use super::declare::leaf;
+use super::{DESCRIPTION, Kind};
 
-/// The MAC addresses that identify a host.
-pub static HOST_MAC_ADDRESS: Leaf = Leaf::new_affecting_sessions(
-    "mac-address",
-    Kind::Mac,
-    "A MAC address of the host; repeat the line for several.",
-)
-.with_at_least_one_value()
-.min_cluster_version(ClusterVersion::V18);
+section! {
+    /// A machine that conditions name by its MAC addresses.
+    #[non_exhaustive]
+    pub struct Host(block);
 
-/// The IPv4 address that the DHCP server reserves for a host.
-pub static HOST_RESERVATION: Leaf = Leaf::new_affecting_sessions(
-    "reservation",
-    Kind::Address,
-    "The IPv4 address that the DHCP server reserves for the first mac-address, under the host's name.",
-)
-.min_cluster_version(ClusterVersion::V18);
-
-/// A named host.
-pub static HOST: Branch = Branch::list(
-    "host",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&HOST_MAC_ADDRESS),
-        Item::Leaf(&HOST_RESERVATION),
-    ],
-    "A machine on one of the router's links. Rules and address-sets that name it match all its IPv4 and IPv6 addresses.",
-)
-.min_cluster_version(ClusterVersion::V18);
+    /// A machine on one of the router's links. Rules and address-sets that name it match all its IPv4 and IPv6
+    /// addresses.
+    HOST = list("host").since(ClusterVersion::V18) {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// A MAC address of the host; repeat the line for several.
+        HOST_MAC_ADDRESS = leaf("mac-address", Kind::Mac).at_least_one().disturbs(Flow).since(ClusterVersion::V18)
+            => macs: Vec<MacAddr>;
+        /// The IPv4 address that the DHCP server reserves for the first mac-address, under the host's name.
+        HOST_RESERVATION = leaf("reservation", Kind::Address).disturbs(Flow).since(ClusterVersion::V18)
+            => reservation: Option<IpAddr>;
+    }
+}

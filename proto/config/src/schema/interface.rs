@@ -1,373 +1,281 @@
-//! `authority router node device-interface`: ports, virtual routers, addresses.
+//! `authority router node device-interface`: ports, virtual routers and addresses.
 
-use types::ClusterVersion;
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
+use types::{ClusterVersion, EnforcedMss, Giid, InterfaceAddress, MacAddr, Name, VlanId, Vrid};
+
+use super::ChangeImpact::{Failover, Flow, Interface, Restart};
 use super::authority::NAME;
-use super::dhcp::{DHCP_CLIENT, DHCP_RELAY, DNS_FORWARDER};
-use super::host_service::{HOST_SERVICE, PER_ADDRESS_HOST_SERVICE};
-use super::peer::{
-    ADJACENCY, EXTERNAL_NAT_ADDRESS, INTERFACE_SECURITY_POLICY, MAX_SESSIONS_PER_PATH, PATH_BFD,
-    PATH_LABEL, PEER_PATH_COST, PEER_PATH_PORT_RANGE, TOPOLOGY_ROLE,
+use super::declare::{flag, leaf, number};
+use super::delegation::DELEGATED_SUBNET;
+use super::dhcp::read_dhcp_role;
+use super::dhcp_client::CLIENT_SETTINGS;
+use super::host_service::{HOST_SERVICE, PER_ADDRESS_HOST_SERVICE, read_host_services};
+use super::nat::BIDIRECTIONAL_NAT;
+use super::peer::{ADJACENCY, NEIGHBORHOOD};
+use super::router_advertisement::RA_OPTIONS;
+use super::shaping::{DOWNLOAD_RATE, SHAPING, UPLOAD_RATE};
+use super::uplink::{IPV6_CLIENT, IPV6_CLIENT_ENABLED, PPPOE};
+use super::{DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{
+    BidirectionalNat, DelegatedSubnet, DhcpClient, DhcpRole, HostService, Ipv6Client, Ipv6Lease,
+    Pppoe, PppoeSession, RouterAdvertisement, Shaping,
 };
-use super::router_advertisement::{RA_OPTIONS, ROUTER_ADVERTISEMENT};
-use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
+use crate::validate::view;
+use crate::value::Value;
 
-/// The type of a device-interface: `ethernet` or `host`.
-pub static DEVICE_TYPE: Leaf = Leaf::new_affecting_interface(
-    "type",
-    Kind::Choice(|| vec!["ethernet", "host"]),
-    "An existing Ethernet device, or a link to the node's Linux that Tandem creates.",
-)
-.default("ethernet");
+section! {
+    /// A device-interface: one network port of a node, with its VRRP settings and logical interfaces.
+    #[non_exhaustive]
+    pub struct DeviceInterface(block, device: &view::Device<'_>);
 
-/// The name of the port's Linux network device.
-pub static LINUX_DEVICE_NAME: Leaf = Leaf::new_affecting_interface(
-    "interface-name",
-    Kind::Device,
-    "The Linux network device behind the port; it may differ between the nodes.",
-)
-.required();
+    /// A port of the node.
+    DEVICE_INTERFACE = list("device-interface") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// An existing Ethernet device, or a link to the node's Linux that Tandem creates.
+        DEVICE_TYPE = leaf("type", Kind::Choice(|| vec!["ethernet", "host"])).default("ethernet").disturbs(Interface);
+        /// The Linux network device behind the port; it may differ between the nodes.
+        LINUX_DEVICE_NAME = leaf("interface-name", Kind::Device).required().disturbs(Interface);
+        /// Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both
+        /// nodes.
+        DEVICE_ENABLED = flag("enabled").default("true").disturbs(Interface);
+        /// Whether the port carries sessions.
+        FORWARDING_ENABLED = leaf("forwarding", Kind::Only("true")).default("true").disturbs(Restart);
+        /// Virtual MAC in place of VRRP's own 00:00:5e:00:01:<vrid>; same on both nodes, unique otherwise.
+        CUSTOM_VIRTUAL_MAC = leaf("shared-phys-address", Kind::Mac).disturbs(Interface)
+            => custom_virtual_mac: Option<MacAddr>;
+        VRRP;
+        NETWORK_INTERFACE => network_interfaces: Vec<NetworkInterface>;
+    }
 
-/// Whether a device-interface is enabled.
-pub static DEVICE_ENABLED: Leaf = Leaf::new_affecting_interface(
-    "enabled",
-    Kind::Flag,
-    "Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both nodes.",
-)
-.default("true");
+    derived {
+        /// The name of the port's Linux network device.
+        linux_device_name: String = match host_veth_giid(device) {
+            Some(giid) => format!("{}{giid}", Self::DATA_PLANE_VETH_PREFIX),
+            None => block.get(&LINUX_DEVICE_NAME)?,
+        };
+        /// For `type host`, Linux's end of the veth pair. `linux_device_name` is then the data plane's end.
+        host_veth_name: Option<String> = host_veth_giid(device).map(|_| block.get(&LINUX_DEVICE_NAME)).transpose()?;
+        /// Whether the device is derived from the [`crate::valid::Tunnel`] of the same name.
+        is_tunnel: bool = view::is_tunnel(block);
+        /// The VRRP virtual router that owns the port's addresses; `None` if the port is not shared.
+        vrrp: Option<Vrrp> = device.vrrp.map(Vrrp::from_block).transpose()?;
+        /// Routers that receive VRRP advertisements by unicast, instead of by their address family's multicast group.
+        unicast_peers: Vec<IpAddr> = device.vrrp.unwrap_or(block).field(&UNICAST_PEER)?;
+        /// The source addresses of the third routers that take part in the VRRP election.
+        other_routers: Vec<IpAddr> = device.vrrp.unwrap_or(block).field(&OTHER_ROUTER)?;
+    }
+}
 
-/// Whether a device-interface carries sessions; only `true` is supported.
-pub static FORWARDING_ENABLED: Leaf = Leaf::new(
-    "forwarding",
-    Kind::Only("true"),
-    "Whether the port carries sessions.",
-)
-.default("true")
-.change_impact(ChangeImpact::Restart);
+fn host_veth_giid(device: &view::Device<'_>) -> Option<u16> {
+    device.interfaces.first().filter(|it| it.is_host_veth)?.giid
+}
 
-/// A virtual MAC address that replaces the standard VRRP one.
-pub static CUSTOM_VIRTUAL_MAC: Leaf = Leaf::new_affecting_interface(
-    "shared-phys-address",
-    Kind::Mac,
-    "Virtual MAC in place of VRRP's own 00:00:5e:00:01:<vrid>; same on both nodes, unique otherwise.",
-);
+section! {
+    /// A virtual router (RFC 9568) on a device-interface, for IPv4 and IPv6 alike.
+    #[derive(Copy)]
+    #[non_exhaustive]
+    pub struct Vrrp(block);
 
-/// Whether VRRP runs on the port.
-pub static VRRP_ENABLED: Leaf = Leaf::new_causing_failover(
-    "enabled",
-    Kind::Flag,
-    "Whether the port's addresses are virtual: owned by the active node only.",
-)
-.default("false");
+    /// The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.
+    VRRP = container("vrrp") {
+        /// Whether the port's addresses are virtual: owned by the active node only.
+        VRRP_ENABLED = flag("enabled").default("false").disturbs(Failover);
+        /// Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the
+        /// same one.
+        VRID = number("vrid", 1, 255).disturbs(Failover) => vrid: Vrid;
+        /// The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address.
+        /// Same on both nodes.
+        VRRP_VLAN = number("vlan", 0, 4_094).disturbs(Failover) => vlan: Option<VlanId>;
+        /// Election weight, the higher one wins; same for all members of a group on one node. 255 makes a router of one
+        /// node the owner of its addresses, which takes them from any other as soon as it runs.
+        VRRP_PRIORITY = number("priority", 1, 255).default("100").disturbs(Failover) => priority: u8;
+        /// Time between two advertisements; a silent node is replaced after about three. Same on both nodes.
+        ADVERTISEMENT_INTERVAL = leaf("advertisement-interval", Kind::Number { min: 10, max: 40_950, step: 10 })
+            .default("1000").unit("ms").disturbs(Failover) => interval: Duration;
+        /// Whether a node of higher priority takes over from a healthy one. Same on both nodes.
+        PREEMPT = flag("preempt").default("false").disturbs(Failover) => preempt: bool;
+        /// Answer with the port's own MAC, where a hypervisor lets no other pass; a takeover then needs every neighbour
+        /// to learn the new one. Same on both nodes.
+        USE_PHYSICAL_MAC = flag("use-physical-address").default("false").disturbs(Failover) => use_physical_mac: bool;
+        /// Longest time between two announcements of the addresses (gratuitous ARP, unsolicited NA) by the active node:
+        /// they begin with a burst and become rarer.
+        MAX_GARP_INTERVAL = number("max-garp-interval", 1, 86_400).default("300").unit("s").disturbs(Failover)
+            => max_garp_interval: Duration;
+        /// When an HA link shows that both nodes are active and have the same priority, the one that has run for longer
+        /// stays, and not the one that took the role last. Same for all members of a group.
+        USE_UPTIME_TIEBREAKER = flag("use-uptime-tiebreaker").default("false").disturbs(Failover)
+            => use_uptime_tiebreaker: bool;
+        /// Whether the active node answers what is sent to the virtual addresses themselves, such as pings. ARP,
+        /// Neighbor Discovery and sessions are not affected. Same on both nodes.
+        ACCEPT_MODE = flag("accept-mode").default("true").disturbs(Interface) => accept_mode: bool;
+        UNICAST_PEER;
+        OTHER_ROUTER;
+    }
+}
 
-/// The virtual router's identifier.
-pub static VRID: Leaf = Leaf::new_causing_failover(
-    "vrid",
-    Kind::number(1, 255),
-    "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
-);
+branches! {
+    /// A router to which advertisements are sent directly, where the network carries no multicast. With one or more of
+    /// an address family, none of that family goes to the multicast group.
+    UNICAST_PEER = list("unicast-peer") {
+        /// The other router's own address on this link; of the other node, its utility-ip-address.
+        VRRP_UNICAST_PEER_ADDRESS = leaf("ip-address", Kind::Address).required().disturbs(Failover);
+        DESCRIPTION;
+    }
 
-/// The VLAN that carries the VRRP advertisements of a trunk.
-pub static VRRP_VLAN: Leaf = Leaf::new_causing_failover(
-    "vlan",
-    Kind::number(0, 4_094),
-    "The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.",
-);
+    /// A third router that may take the virtual addresses, and with them the whole redundancy-group. A pair ignores all
+    /// routers but these and its unicast peers. A router with one node does so once its group lists one.
+    OTHER_ROUTER = list("other-router").since(ClusterVersion::V18) {
+        /// The source address of its advertisements: its own IPv4 address, or its link-local IPv6 address.
+        OTHER_ROUTER_ADDRESS = leaf("ip-address", Kind::Address).required().disturbs(Failover);
+        DESCRIPTION;
+    }
+}
 
-/// The VRRP priority; the higher one wins.
-pub static VRRP_PRIORITY: Leaf = Leaf::new_causing_failover(
-    "priority",
-    Kind::number(1, 255),
-    "Election weight, the higher one wins; same for all members of a group on one node. 255 makes a router of one node the \
-     owner of its addresses, which takes them from any other as soon as it runs.",
-)
-.default("100");
+section! {
+    /// A logical interface on a port: one VLAN, with its addresses and services.
+    #[non_exhaustive]
+    pub struct NetworkInterface(block);
 
-/// The interval between two VRRP advertisements.
-pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new_causing_failover(
-    "advertisement-interval",
-    Kind::Number {
-        min: 10,
-        max: 40_950,
-        step: 10,
-    },
-    "Time between two advertisements; a silent node is replaced after about three. Same on both nodes.",
-)
-.default_with_unit("1000", "ms");
+    /// A logical interface on the port; both halves of a shared one are configured identically.
+    NETWORK_INTERFACE = list("network-interface") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived
+        /// from the device-interface's name and the VLAN.
+        GLOBAL_INTERFACE_ID = number("global-id", 1, 65_535).disturbs(Interface) => giid: Giid;
+        /// What the interface is for; links between the nodes are set in node.toml.
+        NETWORK_TYPE = leaf("type", Kind::Only("external")).default("external").disturbs(Interface);
+        /// IEEE 802.1Q VLAN tag; 0 is untagged.
+        VLAN = number("vlan", 0, 4_094).default("0").disturbs(Interface) => vlan: VlanId;
+        /// Largest IP packet sent without fragmentation.
+        MTU = number("mtu", 1_280, 9_216).default("1500").unit("bytes").disturbs(Interface);
+        /// Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.
+        ENFORCED_MSS = leaf("enforced-mss", Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] })
+            .default("disabled").unit("bytes").disturbs(Flow);
+        SHAPING;
+        /// Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.
+        DHCP_CLIENT = leaf("dhcp", Kind::Choice(|| vec!["disabled", "v4"])).default("disabled").disturbs(Interface);
+        CLIENT_SETTINGS => dhcp_client: DhcpClient;
+        PPPOE;
+        IPV6_CLIENT;
+        /// A DHCP server to which requests from this interface are relayed.
+        DHCP_RELAY = leaf("dhcp-relay", Kind::Address).repeatable();
+        /// Whether the router answers DNS queries that arrive on this interface.
+        DNS_FORWARDER = flag("dns-forwarder").default("false") => dns_forwarder: bool;
+        /// A name of your choice; mDNS is relayed between the interfaces that have the same one.
+        MDNS_RELAY = leaf("mdns-relay", Kind::Name).repeatable().disturbs(Flow) => mdns_relay_groups: Vec<Name>;
+        /// The tenant of traffic that arrives here; by default the global tenant.
+        INTERFACE_TENANT = leaf("tenant", Kind::Reference("tenant")).disturbs(Flow) => tenant: Option<Name>;
+        /// Whether sessions that leave here get this interface's address as their source.
+        SOURCE_NAT = flag("source-nat").default("false").disturbs(Flow) => source_nat: bool;
+        /// Sessions that leave here get an address of this pool; an alternative to source-nat.
+        EGRESS_NAT_POOL = leaf("egress-source-nat-pool", Kind::Reference("nat-pool")).disturbs(Flow)
+            => egress_nat_pool: Option<Name>;
+        BIDIRECTIONAL_NAT => bidirectional_nat: Vec<BidirectionalNat>;
+        /// The security of its peer paths; without one it has none.
+        INTERFACE_SECURITY_POLICY = leaf("inter-router-security", Kind::Reference("security")).disturbs(Flow);
+        DELEGATED_SUBNET;
+        /// Whether the active node advertises a default route and the interface's IPv6 prefixes.
+        ROUTER_ADVERTISEMENT = flag("router-advertisement").default("false");
+        RA_OPTIONS;
+        HOST_SERVICE;
+        NEIGHBORHOOD => neighborhoods: Vec<Name>;
+        ADJACENCY;
+        ADDRESS => addresses: Vec<Address>;
+    }
 
-/// Whether a node with a higher VRRP priority takes over from a healthy active node.
-pub static PREEMPT: Leaf = Leaf::new_causing_failover(
-    "preempt",
-    Kind::Flag,
-    "Whether a node of higher priority takes over from a healthy one. Same on both nodes.",
-)
-.default("false");
+    derived {
+        /// The largest IP packet that is sent without fragmentation.
+        mtu: u16 = get_with_pppoe_default(block, &MTU, DEFAULT_PPPOE_MTU)?;
+        /// The limit for the MSS option of TCP connections.
+        enforced_mss: EnforcedMss = get_with_pppoe_default(block, &ENFORCED_MSS, EnforcedMss::Automatic)?;
+        /// The rate limits, if the interface is a shaped uplink.
+        shaping: Option<Shaping> = block.block(&SHAPING)
+            .filter(|it| it.has(&UPLOAD_RATE) || it.has(&DOWNLOAD_RATE))
+            .map(Shaping::from_block).transpose()?;
+        /// Whether the interface is a DHCP client, relay or server.
+        dhcp: DhcpRole = read_dhcp_role(block)?;
+        /// The settings of the PPPoE client, if the interface is one.
+        pppoe: Option<Pppoe> = block.block(&PPPOE).map(|it| Pppoe::from_block(it, mtu)).transpose()?;
+        /// The settings of the IPv6 client, if the interface is one.
+        ipv6_client: Option<Ipv6Client> =
+            block.enabled_block(&IPV6_CLIENT, &IPV6_CLIENT_ENABLED).map(Ipv6Client::from_block).transpose()?;
+        /// The subnets that the interface takes from the delegated prefixes of uplinks.
+        delegated_subnets: Vec<DelegatedSubnet> = read_delegated_subnets(block)?;
+        /// Services of the node's Linux. The first one that matches a packet's address and port decides.
+        host_services: Vec<HostService> = read_host_services(block)?;
+        /// The settings of the interface's IPv6 router advertisements, if it sends any.
+        router_advertisement: Option<RouterAdvertisement> =
+            block.get::<bool>(&ROUTER_ADVERTISEMENT)?.then(|| block.field(&RA_OPTIONS)).transpose()?;
+        /// The PPPoE client's established session.
+        pppoe_session: Option<PppoeSession> = None;
+        /// What the IPv6 client has learned from the provider.
+        ipv6_lease: Option<Ipv6Lease> = None;
+        /// The router's DNS resolvers that come from this interface's provider.
+        dns_servers_from_dhcp: Vec<IpAddr> = Vec::new();
+        /// The addresses of the gateways and the server in this interface's DHCP lease.
+        dhcp_provider_addresses: BTreeSet<IpAddr> = BTreeSet::new();
+    }
+}
 
-/// Whether VRRP uses the port's own MAC address instead of a virtual one.
-pub static USE_PHYSICAL_MAC: Leaf = Leaf::new_causing_failover(
-    "use-physical-address",
-    Kind::Flag,
-    "Answer with the port's own MAC, where a hypervisor lets no other pass; a takeover then needs every neighbour to \
-     learn the new one. Same on both nodes.",
-)
-.default("false");
+/// The MTU of Ethernet, less the PPPoE header and the PPP protocol field (RFC 2516 §7).
+const DEFAULT_PPPOE_MTU: u16 = 1_492;
 
-/// The longest interval between gratuitous ARP and unsolicited NA announcements.
-pub static MAX_GARP_INTERVAL: Leaf = Leaf::new_causing_failover(
-    "max-garp-interval",
-    Kind::number(1, 86_400),
-    "Longest time between two announcements of the addresses (gratuitous ARP, unsolicited NA) by the active node: they begin \
-     with a burst and become rarer.",
-)
-.default_with_unit("300", "s");
+/// The value of a `leaf` whose default differs on a PPPoE interface.
+fn get_with_pppoe_default<T: Value>(
+    interface: &Block,
+    leaf: &'static Leaf,
+    default: T,
+) -> Result<T, Problem> {
+    if interface.block(&PPPOE).is_some() && !interface.has(leaf) {
+        return Ok(default);
+    }
+    interface.get(leaf)
+}
 
-/// Whether the longer uptime decides between two active nodes of equal priority.
-pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new_causing_failover(
-    "use-uptime-tiebreaker",
-    Kind::Flag,
-    "When an HA link shows that both nodes are active and have the same priority, the one that has run for longer stays, and not the one \
-     that took the role last. Same for all members of a group.",
-)
-.default("false");
+fn read_delegated_subnets(interface: &Block) -> Result<Vec<DelegatedSubnet>, Problem> {
+    let mut all: Vec<DelegatedSubnet> = interface.field(&DELEGATED_SUBNET)?;
+    // Both nodes must agree on the first subnet, even if their entries are in different orders.
+    all.sort_by(|a, b| a.uplink.cmp(&b.uplink));
+    Ok(all)
+}
 
-/// Whether the active node accepts packets for the virtual addresses (`Accept_Mode` in RFC 9568).
-pub static ACCEPT_MODE: Leaf = Leaf::new_affecting_interface(
-    "accept-mode",
-    Kind::Flag,
-    "Whether the active node answers what is sent to the virtual addresses themselves, such as pings. ARP, Neighbor Discovery \
-     and sessions are not affected. Same on both nodes.",
-)
-.default("true");
+section! {
+    /// An address of a network-interface.
+    #[derive(Copy)]
+    #[non_exhaustive]
+    pub struct Address(block);
 
-/// Key of a VRRP `unicast-peer` entry: the other router's IP address.
-pub static VRRP_UNICAST_PEER_ADDRESS: Leaf = Leaf::new_causing_failover(
-    "ip-address",
-    Kind::Address,
-    "The other router's own address on this link; of the other node, its utility-ip-address.",
-)
-.required();
+    /// An address with its subnet; a network-interface needs at least one, unless a provider assigns it.
+    ADDRESS = list("address") {
+        /// The address that neighbours know; on a shared interface it moves with the active role.
+        IP_ADDRESS = leaf("ip-address", Kind::Address).disturbs(Interface);
+        DESCRIPTION;
+        /// Length of the subnet's prefix: 1–32 for IPv4, 1–128 for IPv6.
+        PREFIX_LENGTH = number("prefix-length", 1, 128).required().unit("bits").disturbs(Interface);
+        /// The neighbour for service-routes that leave here without a gateway-ip.
+        GATEWAY = leaf("gateway", Kind::Address).disturbs(Flow) => gateway: Option<IpAddr>;
+        /// Accept a gateway that is on this link but outside the subnet. Not needed for a link-local gateway, or with a
+        /// /32 or /128 address.
+        GATEWAY_ON_LINK = flag("gateway-on-link").default("false").disturbs(Flow);
+        /// This node's own address in the subnet of a shared interface; the source of advertisements and probes. One
+        /// interface of each redundancy-group needs one.
+        PER_NODE_IP_ADDRESS = leaf("utility-ip-address", Kind::Address).disturbs(Interface);
+        PER_ADDRESS_HOST_SERVICE;
+    }
 
-/// A router that receives VRRP advertisements by unicast.
-pub static UNICAST_PEER: Branch = Branch::list(
-    "unicast-peer",
-    &[&VRRP_UNICAST_PEER_ADDRESS],
-    &[Item::Leaf(&DESCRIPTION)],
-    "A router to which advertisements are sent directly, where the network carries no multicast. With one or more of an \
-           address family, none of that family goes to the multicast group.",
-);
-
-/// Key of a VRRP `other-router` entry: the source address of that router's advertisements.
-pub static OTHER_ROUTER_ADDRESS: Leaf = Leaf::new_causing_failover(
-    "ip-address",
-    Kind::Address,
-    "The source address of its advertisements: its own IPv4 address, or its link-local IPv6 address.",
-)
-.required();
-
-/// A third router that takes part in the election.
-pub static OTHER_ROUTER: Branch = Branch::list(
-    "other-router",
-    &[&OTHER_ROUTER_ADDRESS],
-    &[Item::Leaf(&DESCRIPTION)],
-    "A third router that may take the virtual addresses, and with them the whole redundancy-group. A pair ignores all routers \
-     but these and its unicast peers. A router with one node does so once its group lists one.",
-)
-.min_cluster_version(ClusterVersion::V18);
-
-/// The `vrrp` container: the virtual router that owns a port's addresses.
-pub static VRRP: Branch = Branch::container(
-    "vrrp",
-    &[
-        Item::Leaf(&VRRP_ENABLED),
-        Item::Leaf(&VRID),
-        Item::Leaf(&VRRP_VLAN),
-        Item::Leaf(&VRRP_PRIORITY),
-        Item::Leaf(&ADVERTISEMENT_INTERVAL),
-        Item::Leaf(&PREEMPT),
-        Item::Leaf(&USE_PHYSICAL_MAC),
-        Item::Leaf(&MAX_GARP_INTERVAL),
-        Item::Leaf(&USE_UPTIME_TIEBREAKER),
-        Item::Leaf(&ACCEPT_MODE),
-        Item::Branch(&UNICAST_PEER),
-        Item::Branch(&OTHER_ROUTER),
-    ],
-    "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
-);
-
-/// Key of an `address` entry: the IP address.
-pub static IP_ADDRESS: Leaf = Leaf::new_affecting_interface(
-    "ip-address",
-    Kind::Address,
-    "The address that neighbours know; on a shared interface it moves with the active role.",
-);
-
-/// The prefix length of the address's subnet.
-pub static PREFIX_LENGTH: Leaf = Leaf::new_affecting_interface(
-    "prefix-length",
-    Kind::number(1, 128),
-    "Length of the subnet's prefix: 1–32 for IPv4, 1–128 for IPv6.",
-)
-.required()
-.unit("bits");
-
-/// The default gateway of an address.
-pub static GATEWAY: Leaf = Leaf::new_affecting_sessions(
-    "gateway",
-    Kind::Address,
-    "The neighbour for service-routes that leave here without a gateway-ip.",
-);
-
-/// Whether a gateway outside the interface's subnets is accepted.
-pub static GATEWAY_ON_LINK: Leaf = Leaf::new_affecting_sessions(
-    "gateway-on-link",
-    Kind::Flag,
-    "Accept a gateway that is on this link but outside the subnet. Not needed for a link-local gateway, or with a /32 or /128 address.",
-)
-.default("false");
-
-/// The node's own, non-virtual address on a shared interface.
-pub static PER_NODE_IP_ADDRESS: Leaf = Leaf::new_affecting_interface(
-    "utility-ip-address",
-    Kind::Address,
-    "This node's own address in the subnet of a shared interface; the source of advertisements and probes. One interface of each redundancy-group needs one.",
-);
-
-/// An address of a network-interface.
-pub static ADDRESS: Branch = Branch::list(
-    "address",
-    &[&IP_ADDRESS],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&PREFIX_LENGTH),
-        Item::Leaf(&GATEWAY),
-        Item::Leaf(&GATEWAY_ON_LINK),
-        Item::Leaf(&PER_NODE_IP_ADDRESS),
-        Item::Branch(&PER_ADDRESS_HOST_SERVICE),
-    ],
-    "An address with its subnet; a network-interface needs at least one, unless a provider assigns it.",
-);
-
-/// The global interface ID (GIID), which is the same on both nodes for a shared interface.
-pub static GLOBAL_INTERFACE_ID: Leaf = Leaf::new_affecting_interface(
-    "global-id",
-    Kind::number(1, 65_535),
-    "Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived from the device-interface's name and the VLAN.",
-);
-
-/// The type of a network-interface; only `external` is supported.
-pub static NETWORK_TYPE: Leaf = Leaf::new_affecting_interface(
-    "type",
-    Kind::Only("external"),
-    "What the interface is for; links between the nodes are set in node.toml.",
-)
-.default("external");
-
-/// The 802.1Q VLAN ID of a network-interface; 0 means untagged.
-pub static VLAN: Leaf = Leaf::new_affecting_interface(
-    "vlan",
-    Kind::number(0, 4_094),
-    "IEEE 802.1Q VLAN tag; 0 is untagged.",
-)
-.default("0");
-
-/// The IP MTU of a network-interface.
-pub static MTU: Leaf = Leaf::new_affecting_interface(
-    "mtu",
-    Kind::number(1_280, 9_216),
-    "Largest IP packet sent without fragmentation.",
-)
-.default_with_unit("1500", "bytes");
-
-/// The upper limit for the TCP MSS option of connections through a network-interface.
-pub static ENFORCED_MSS: Leaf = Leaf::new_affecting_sessions(
-    "enforced-mss",
-    Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
-    "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
-).default_with_unit("disabled", "bytes");
-
-/// The tenant of traffic received on a network-interface.
-pub static INTERFACE_TENANT: Leaf = Leaf::new_affecting_sessions(
-    "tenant",
-    Kind::Reference("tenant"),
-    "The tenant of traffic that arrives here; by default the global tenant.",
-);
-
-/// Whether source NAT applies to sessions that leave through the interface.
-pub static SOURCE_NAT: Leaf = Leaf::new_affecting_sessions(
-    "source-nat",
-    Kind::Flag,
-    "Whether sessions that leave here get this interface's address as their source.",
-)
-.default("false");
-
-/// A named network segment that the interface belongs to, used for tenant membership and adjacencies.
-pub static NEIGHBORHOOD: Branch = Branch::list(
-    "neighborhood",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TOPOLOGY_ROLE),
-        Item::Leaf(&EXTERNAL_NAT_ADDRESS),
-        Item::Leaf(&PATH_LABEL),
-        Item::Leaf(&PEER_PATH_COST),
-        Item::Leaf(&MAX_SESSIONS_PER_PATH),
-        Item::Leaf(&super::peer::NAT_KEEPALIVE),
-        Item::Leaf(&super::peer::PEER_CONNECTIVITY),
-        Item::Branch(&PEER_PATH_PORT_RANGE),
-        Item::Branch(&PATH_BFD),
-    ],
-    "A part of the network in which the interface is. Tenants name it for their members; interfaces in it that have an \
-           inter-router-security get adjacencies to each other.",
-);
-
-/// A `network-interface` entry: a logical interface on a port, with its VLAN and addresses.
-pub static NETWORK_INTERFACE: Branch = Branch::list(
-    "network-interface",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&GLOBAL_INTERFACE_ID),
-        Item::Leaf(&NETWORK_TYPE),
-        Item::Leaf(&VLAN),
-        Item::Leaf(&MTU),
-        Item::Leaf(&ENFORCED_MSS),
-        Item::Branch(&super::shaping::SHAPING),
-        Item::Leaf(&DHCP_CLIENT),
-        Item::Branch(&super::dhcp_client::CLIENT_SETTINGS),
-        Item::Branch(&super::uplink::PPPOE),
-        Item::Branch(&super::uplink::IPV6_CLIENT),
-        Item::Leaf(&DHCP_RELAY),
-        Item::Leaf(&DNS_FORWARDER),
-        Item::Leaf(&super::mdns::MDNS_RELAY),
-        Item::Leaf(&INTERFACE_TENANT),
-        Item::Leaf(&SOURCE_NAT),
-        Item::Leaf(&super::nat::EGRESS_NAT_POOL),
-        Item::Branch(&super::nat::BIDIRECTIONAL_NAT),
-        Item::Leaf(&INTERFACE_SECURITY_POLICY),
-        Item::Branch(&super::delegation::DELEGATED_SUBNET),
-        Item::Leaf(&ROUTER_ADVERTISEMENT),
-        Item::Branch(&RA_OPTIONS),
-        Item::Branch(&HOST_SERVICE),
-        Item::Branch(&NEIGHBORHOOD),
-        Item::Branch(&ADJACENCY),
-        Item::Branch(&ADDRESS),
-    ],
-    "A logical interface on the port; both halves of a shared one are configured identically.",
-);
-
-/// A network port of a node.
-pub static DEVICE_INTERFACE: Branch = Branch::list(
-    "device-interface",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&DEVICE_TYPE),
-        Item::Leaf(&LINUX_DEVICE_NAME),
-        Item::Leaf(&DEVICE_ENABLED),
-        Item::Leaf(&FORWARDING_ENABLED),
-        Item::Leaf(&CUSTOM_VIRTUAL_MAC),
-        Item::Branch(&VRRP),
-        Item::Branch(&NETWORK_INTERFACE),
-    ],
-    "A port of the node.",
-);
+    derived {
+        /// Address, subnet and, on a shared interface, this node's own address.
+        interface: InterfaceAddress = InterfaceAddress {
+            ip: block.get(&IP_ADDRESS)?,
+            prefix_len: block.get(&PREFIX_LENGTH)?,
+            utility: block.find(&PER_NODE_IP_ADDRESS)?,
+        };
+    }
+}

@@ -1,171 +1,163 @@
-//! Schema of multicast: the sender policy of a service, and `routing igmp`, `mld` and `pim`.
+//! Multicast: the sender policy of a service, and `routing igmp`, `mld` and `pim`.
 
+use core::time::Duration;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use types::Giid;
+
+use super::ChangeImpact::Flow;
 use super::authority::{ACCESS_SOURCE, ALLOW_OR_DENY};
-use super::router::HOP_INTERFACE;
-use super::routing::EGRESS_INTERFACE_NODE;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use super::declare::{flag, leaf, number};
+use super::routing::{EGRESS_INTERFACE_NODE, HOP_INTERFACE, ROUTING, named_interface};
+use super::{DESCRIPTION, Kind};
+use crate::problem::Problem;
+use crate::validate::view;
 
-/// An access rule for senders to a service's multicast groups.
-pub static SENDER_ACCESS_POLICY: Branch = Branch::list(
-    "multicast-sender-policy",
-    &[&ACCESS_SOURCE],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ALLOW_OR_DENY)],
-    "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
-);
+branches! {
+    /// Who may send to the service's groups; the most specific source decides, and otherwise the scope.
+    SENDER_ACCESS_POLICY = list("multicast-sender-policy") {
+        ACCESS_SOURCE;
+        DESCRIPTION;
+        ALLOW_OR_DENY;
+    }
 
-/// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
-pub static IGMP_VERSION: Leaf = Leaf::new_affecting_sessions(
-    "version",
-    Kind::number(2, 3),
-    "The IGMP version to send. Source-specific joins need 3.",
-)
-.default("3");
+    /// The querier and proxy for IPv4 multicast.
+    IGMP = container("igmp") {
+        IGMP_INTERFACE;
+    }
 
-/// The MLD version: 1 (RFC 2710) or 2 (RFC 3810).
-pub static MLD_VERSION: Leaf = Leaf::new_affecting_sessions(
-    "version",
-    Kind::number(1, 2),
-    "The MLD version to send. Source-specific joins need 2.",
-)
-.default("2");
+    /// A network-interface with IPv4 senders or receivers; of a shared one, name either half.
+    IGMP_INTERFACE = list("interface").keys(2) {
+        EGRESS_INTERFACE_NODE;
+        HOP_INTERFACE;
+        DESCRIPTION;
+        /// The IGMP version to send. Source-specific joins need 3.
+        IGMP_VERSION = number("version", 2, 3).default("3").disturbs(Flow);
+        QUERIER_SETTINGS;
+    }
 
-/// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
-pub static PROXY_UPSTREAM: Leaf = Leaf::new_affecting_sessions(
-    "upstream",
-    Kind::Flag,
-    "Join the other interfaces' groups here as a proxy, instead of querying.",
-)
-.default("false");
+    /// The querier and proxy for IPv6 multicast.
+    MLD = container("mld") {
+        MLD_INTERFACE;
+    }
 
-/// The interval between general queries (RFC 3376 §8.2).
-pub static QUERY_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "query-interval",
-    Kind::number(2, 3_600),
-    "Time between general queries.",
-)
-.default_with_unit("125", "s");
+    /// A network-interface with IPv6 senders or receivers; of a shared one, name either half.
+    MLD_INTERFACE = list("interface").keys(2) {
+        EGRESS_INTERFACE_NODE;
+        HOP_INTERFACE;
+        DESCRIPTION;
+        /// The MLD version to send. Source-specific joins need 2.
+        MLD_VERSION = number("version", 1, 2).default("2").disturbs(Flow);
+        QUERIER_SETTINGS;
+    }
+}
 
-/// An `interface` entry of `igmp`: a network-interface on which IGMP runs.
-pub static IGMP_INTERFACE: Branch = Branch::list(
-    "interface",
-    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&IGMP_VERSION),
-        Item::Leaf(&PROXY_UPSTREAM),
-        Item::Leaf(&QUERY_INTERVAL),
-    ],
-    "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
-);
+section! {
+    /// The IGMP or MLD settings of one network-interface.
+    #[non_exhaustive]
+    pub struct IgmpMldInterface(block, router: &view::Router<'_>);
 
-/// The `igmp` container: the IPv4 multicast querier and proxy.
-pub static IGMP: Branch = Branch::container(
-    "igmp",
-    &[Item::Branch(&IGMP_INTERFACE)],
-    "The querier and proxy for IPv4 multicast.",
-);
+    /// The settings that IGMP and MLD interfaces have in common.
+    QUERIER_SETTINGS = group() {
+        /// Join the other interfaces' groups here as a proxy, instead of querying.
+        PROXY_UPSTREAM = flag("upstream").default("false").disturbs(Flow) => is_proxy_upstream: bool;
+        /// Time between general queries.
+        QUERY_INTERVAL = number("query-interval", 2, 3_600).default("125").unit("s").disturbs(Flow)
+            => query_interval: Duration;
+    }
 
-/// An `interface` entry of `mld`: a network-interface on which MLD runs.
-pub static MLD_INTERFACE: Branch = Branch::list(
-    "interface",
-    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&MLD_VERSION),
-        Item::Leaf(&PROXY_UPSTREAM),
-        Item::Leaf(&QUERY_INTERVAL),
-    ],
-    "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
-);
+    derived {
+        /// The global ID of the network-interface.
+        giid: Giid = named_interface(block, router)?.to_node_interface()?.giid;
+        /// Whether the protocol is MLD rather than IGMP.
+        is_ipv6: bool = block.branch.is_one_of(&[&MLD_INTERFACE]);
+        /// Whether IGMP version 2 or MLD version 1 is used.
+        uses_igmpv2_or_mldv1: bool = if is_ipv6 {
+            block.get::<u8>(&MLD_VERSION)? == 1
+        } else {
+            block.get::<u8>(&IGMP_VERSION)? == 2
+        };
+    }
+}
 
-/// The `mld` container: the IPv6 multicast querier and proxy.
-pub static MLD: Branch = Branch::container(
-    "mld",
-    &[Item::Branch(&MLD_INTERFACE)],
-    "The querier and proxy for IPv6 multicast.",
-);
+pub(super) fn read_igmp_mld_interfaces(
+    router: &view::Router<'_>,
+) -> Result<Vec<IgmpMldInterface>, Problem> {
+    let routing = router.block.child_or_self(&ROUTING);
+    let igmp = routing.child_or_self(&IGMP).blocks(&IGMP_INTERFACE);
+    let mld = routing.child_or_self(&MLD).blocks(&MLD_INTERFACE);
+    igmp.chain(mld)
+        .map(|it| IgmpMldInterface::from_block(it, router))
+        .collect()
+}
 
-/// Whether the interface routes multicast without exchanging PIM messages.
-pub static PIM_PASSIVE: Leaf = Leaf::new_affecting_sessions(
-    "passive",
-    Kind::Flag,
-    "Route multicast here without sending or accepting PIM messages.",
-)
-.default("false");
+section! {
+    /// The PIM settings of a router, for IPv4 multicast.
+    #[non_exhaustive]
+    pub struct Pim(block, router: &view::Router<'_>);
 
-/// The interval between PIM hellos (RFC 7761 §4.11).
-pub static HELLO_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "hello-interval",
-    Kind::number(1, 180),
-    "Time between hellos. Neighbors wait 3.5 times as long.",
-)
-.default_with_unit("30", "s");
+    /// Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.
+    PIM = container("pim") {
+        /// Maximum time that multicast routes are held after a takeover or a restart of pimd.
+        STALE_ROUTE_HOLD_TIME = number("restart-time", 0, 1_800).default("120").unit("s").disturbs(Flow)
+            => stale_route_hold_time: Duration;
+        PIM_INTERFACE;
+        RENDEZVOUS_POINT;
+        SSM_RANGE => ssm_ranges: Vec<IpNet>;
+    }
 
-/// The priority in the PIM designated router election (RFC 7761 §4.3.2).
-pub static DR_PRIORITY: Leaf = Leaf::new_affecting_sessions(
-    "dr-priority",
-    Kind::number(1, 4_294_967_295),
-    "Priority in the designated router election; the highest wins.",
-)
-.default("1");
+    derived {
+        /// The interfaces on which PIM runs.
+        interfaces: Vec<PimInterface> = block.map_blocks(&PIM_INTERFACE, |it| PimInterface::from_block(it, router))?;
+        /// The static rendezvous points, each with its range of multicast groups.
+        rendezvous_points: Vec<(IpNet, IpAddr)> = block.pairs(&RENDEZVOUS_POINT, &RP_ADDRESS)?;
+    }
+}
 
-/// An `interface` entry of `pim`: a network-interface on which PIM runs.
-pub static PIM_INTERFACE: Branch = Branch::list(
-    "interface",
-    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&PIM_PASSIVE),
-        Item::Leaf(&HELLO_INTERVAL),
-        Item::Leaf(&DR_PRIORITY),
-    ],
-    "A network-interface that PIM routes on; of a shared one, name either half.",
-);
+section! {
+    /// The PIM settings of one network-interface.
+    #[non_exhaustive]
+    pub struct PimInterface(block, router: &view::Router<'_>);
 
-/// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
-pub static GROUP_RANGE: Leaf =
-    Leaf::new_affecting_sessions("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
+    /// A network-interface that PIM routes on; of a shared one, name either half.
+    PIM_INTERFACE = list("interface").keys(2) {
+        EGRESS_INTERFACE_NODE;
+        HOP_INTERFACE;
+        DESCRIPTION;
+        /// Route multicast here without sending or accepting PIM messages.
+        PIM_PASSIVE = flag("passive").default("false").disturbs(Flow) => is_passive: bool;
+        /// Time between hellos. Neighbors wait 3.5 times as long.
+        HELLO_INTERVAL = number("hello-interval", 1, 180).default("30").unit("s").disturbs(Flow)
+            => hello_interval_s: u8;
+        /// Priority in the designated router election; the highest wins.
+        DR_PRIORITY = number("dr-priority", 1, 4_294_967_295).default("1").disturbs(Flow) => dr_priority: u32;
+    }
 
-/// The address of a rendezvous point.
-pub static RP_ADDRESS: Leaf = Leaf::new_affecting_sessions(
-    "address",
-    Kind::Address,
-    "The IPv4 address of the rendezvous point.",
-)
-.required();
+    derived {
+        /// The global ID of the network-interface.
+        giid: Giid = named_interface(block, router)?.to_node_interface()?.giid;
+    }
+}
 
-/// A static rendezvous point.
-pub static RENDEZVOUS_POINT: Branch = Branch::list(
-    "rp",
-    &[&GROUP_RANGE],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
-    "The rendezvous point of a range of groups; the longest prefix decides.",
-);
+branches! {
+    /// The rendezvous point of a range of groups; the longest prefix decides.
+    RENDEZVOUS_POINT = list("rp") {
+        /// A prefix within 224.0.0.0/4.
+        GROUP_RANGE = leaf("group-range", Kind::Prefix).disturbs(Flow);
+        DESCRIPTION;
+        /// The IPv4 address of the rendezvous point.
+        RP_ADDRESS = leaf("address", Kind::Address).required().disturbs(Flow);
+    }
 
-/// An additional range of source-specific multicast groups.
-pub static SSM_RANGE: Branch = Branch::list(
-    "ssm-range",
-    &[&GROUP_RANGE],
-    &[Item::Leaf(&DESCRIPTION)],
-    "Groups that are source-specific, besides 232.0.0.0/8.",
-);
+    /// Groups that are source-specific, besides 232.0.0.0/8.
+    SSM_RANGE = list("ssm-range") {
+        GROUP_RANGE;
+        DESCRIPTION;
+    }
+}
 
-/// How long stale multicast routes are kept after a takeover or a restart of pimd.
-pub static STALE_ROUTE_HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
-    "restart-time",
-    Kind::number(0, 1_800),
-    "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
-)
-.default_with_unit("120", "s");
-
-/// The `pim` container: PIM-SM and SSM for IPv4.
-pub static PIM: Branch = Branch::container(
-    "pim",
-    &[
-        Item::Leaf(&STALE_ROUTE_HOLD_TIME),
-        Item::Branch(&PIM_INTERFACE),
-        Item::Branch(&RENDEZVOUS_POINT),
-        Item::Branch(&SSM_RANGE),
-    ],
-    "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
-);
+/// Whether `prefix` contains only multicast groups.
+pub fn is_multicast_prefix(prefix: &IpNet) -> bool {
+    prefix.network().is_multicast() && prefix.broadcast().is_multicast()
+}

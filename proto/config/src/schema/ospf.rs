@@ -1,183 +1,195 @@
 //! `authority router routing ospf` (RFC 2328, RFC 5340).
 
-use super::bgp::{BFD_INTERVAL, BFD_MULTIPLIER};
-use super::router::HOP_INTERFACE;
-use super::routing::{EGRESS_INTERFACE_NODE, REDISTRIBUTE};
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{OspfAuthenticationType, keywords};
-use crate::valid::{GracefulRestartMode, OspfNetworkType, OspfVersion};
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
-/// Key of an `ospf` instance: the OSPF version.
-pub static VERSION: Leaf = Leaf::new_affecting_sessions(
-    "version",
-    Kind::Choice(keywords::<OspfVersion>),
-    "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
-);
+use types::Giid;
 
-/// Whether OSPF always originates a default route.
-pub static ADVERTISE_DEFAULT: Leaf = Leaf::new_affecting_sessions(
-    "advertise-default",
-    Kind::Flag,
-    "Announce a default route, whether this router has one or not.",
-)
-.default("false");
+use super::ChangeImpact::Flow;
+use super::bgp::{BFD_INTERVAL, BFD_MULTIPLIER, bfd_timers};
+use super::declare::{choice, flag, leaf, number};
+use super::policy::referenced_policy;
+use super::routing::{
+    EGRESS_INTERFACE_NODE, HOP_INTERFACE, REDISTRIBUTE, named_interface, read_redistributions,
+};
+use super::{DESCRIPTION, Kind};
+use crate::candidate::Block;
+use crate::problem::Problem;
+use crate::valid::{GracefulRestartMode, PolicyStatement, Redistribution};
+use crate::validate::view;
 
-/// Key of an `area` entry: the area ID.
-pub static AREA_ID: Leaf = Leaf::new_affecting_sessions(
-    "id",
-    Kind::Address,
-    "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
-);
+section! {
+    /// An OSPFv2 or OSPFv3 instance.
+    #[non_exhaustive]
+    pub struct Ospf(block, routing: &Block, router: &view::Router<'_>);
 
-/// The OSPF output cost of an interface (RFC 2328 §9).
-pub static COST: Leaf = Leaf::new_affecting_sessions(
-    "cost",
-    Kind::number(1, 65_535),
-    "The interface's output cost.",
-)
-.default("10");
+    /// Open Shortest Path First (RFC 2328, RFC 5340).
+    OSPF = list("ospf") {
+        /// For IPv4 (ospfv2) or for IPv6 (ospfv3).
+        VERSION = choice::<OspfVersion>("version").disturbs(Flow) => version: OspfVersion;
+        DESCRIPTION;
+        /// Announce a default route, whether this router has one or not.
+        ADVERTISE_DEFAULT = flag("advertise-default").default("false").disturbs(Flow) => advertises_default: bool;
+        /// Selects the OSPF routes that this router installs. All LSAs are still flooded.
+        INBOUND_POLICY = leaf("inbound-policy", Kind::Reference("policy")).disturbs(Flow);
+        GRACEFUL_RESTART;
+        REDISTRIBUTE;
+        AREA;
+    }
 
-/// The interval between OSPF hellos (RFC 2328 §9).
-pub static HELLO_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "hello-interval",
-    Kind::number(1, 65_535),
-    "Time between two hellos; the same for all routers on the link.",
-)
-.default_with_unit("10", "s");
+    /// Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.
+    GRACEFUL_RESTART = container("graceful-restart") {
+        /// Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a
+        /// takeover (enabled).
+        RESTART_MODE = choice::<GracefulRestartMode>("mode").default("helper").disturbs(Flow)
+            => graceful_restart_mode: GracefulRestartMode;
+        /// The grace period that neighbors are asked for.
+        RESTART_TIME = number("restart-time", 10, 1_800).default("100").unit("s").disturbs(Flow) => restart_time_s: u16;
+    }
 
-/// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
-pub static DEAD_INTERVAL: Leaf = Leaf::new_affecting_sessions(
-    "dead-interval",
-    Kind::number(2, 65_535),
-    "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
-)
-.default_with_unit("40", "s");
+    derived {
+        /// The route policy that selects which OSPF routes are installed; `None` for all.
+        import_policy: Option<Vec<PolicyStatement>> = referenced_policy(block, &INBOUND_POLICY, routing)?;
+        /// The route sources that are redistributed into OSPF.
+        redistribute: Vec<Redistribution> = read_redistributions(block, routing)?;
+        /// The OSPF interfaces of all nodes, without duplicates.
+        interfaces: Vec<OspfInterface> = read_interfaces(block, router)?;
+    }
+}
 
-/// The priority in the OSPF designated router election (RFC 2328 §9).
-pub static PRIORITY: Leaf = Leaf::new_affecting_sessions(
-    "priority",
-    Kind::number(0, 255),
-    "Priority in the designated router election; 0 makes this router ineligible.",
-)
-.default("1");
+keywords! {
+    /// OSPF for one IP version.
+    #[derive(Ord, PartialOrd)]
+    pub enum OspfVersion {
+        /// `OSPFv2` for IPv4 (RFC 2328).
+        V2 = "ospfv2",
+        /// `OSPFv3` for IPv6 (RFC 5340).
+        V3 = "ospfv3",
+    }
+}
 
-/// The OSPF network type: broadcast or point-to-point (RFC 2328 §1.2).
-pub static NETWORK_TYPE: Leaf = Leaf::new_affecting_sessions(
-    "network-type",
-    Kind::Choice(keywords::<OspfNetworkType>),
-    "Whether there may be several other routers on the link, or one. A tunnel is point-to-point unless this is set.",
-)
-.default("broadcast");
+section! {
+    /// The OSPF settings of an interface (RFC 2328 §9).
+    #[non_exhaustive]
+    pub struct OspfInterface(block, parent: &Block, interface: &view::Interface<'_>);
 
-/// Whether OSPF announces the interface's subnets without forming adjacencies.
-pub static PASSIVE: Leaf = Leaf::new_affecting_sessions(
-    "passive",
-    Kind::Flag,
-    "Announce its subnets without forming adjacencies.",
-)
-.default("false");
+    /// A network-interface in the area; of a shared one, name either half.
+    INTERFACE = list("interface").keys(2) {
+        EGRESS_INTERFACE_NODE;
+        HOP_INTERFACE;
+        DESCRIPTION;
+        /// The interface's output cost.
+        COST = number("cost", 1, 65_535).default("10").disturbs(Flow) => cost: u16;
+        /// Time between two hellos; the same for all routers on the link.
+        HELLO_INTERVAL = number("hello-interval", 1, 65_535).default("10").unit("s").disturbs(Flow)
+            => hello_interval_s: u16;
+        /// A neighbor is declared down after this time without a hello; the same for all routers on the link.
+        DEAD_INTERVAL = number("dead-interval", 2, 65_535).default("40").unit("s").disturbs(Flow)
+            => dead_interval_s: u16;
+        /// Priority in the designated router election; 0 makes this router ineligible.
+        PRIORITY = number("priority", 0, 255).default("1").disturbs(Flow) => priority: u8;
+        /// Whether there may be several other routers on the link, or one. A tunnel is point-to-point unless this is
+        /// set.
+        NETWORK_TYPE = choice::<OspfNetworkType>("network-type").default("broadcast").disturbs(Flow);
+        /// Announce its subnets without forming adjacencies.
+        PASSIVE = flag("passive").default("false").disturbs(Flow) => is_passive: bool;
+        /// Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).
+        AUTHENTICATION_TYPE = choice::<OspfAuthenticationType>("authentication-type").default("none").disturbs(Flow);
+        /// The password of simple authentication, up to 8 characters.
+        PASSWORD = leaf("auth-password", Kind::Password).disturbs(Flow);
+        MESSAGE_DIGEST_KEY;
+        BFD;
+    }
 
-/// The OSPFv2 authentication type (RFC 2328 appendix D).
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::new_affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none");
+    derived {
+        /// The global ID of the interface.
+        giid: Giid = interface.to_node_interface()?.giid;
+        /// The ID of the interface's OSPF area.
+        area: Ipv4Addr = parent.get(&AREA_ID)?;
+        /// The interface's OSPF network type: broadcast or point-to-point.
+        network_type: OspfNetworkType = if interface.is_tunnel && !block.has(&NETWORK_TYPE) {
+            OspfNetworkType::PointToPoint
+        } else {
+            block.get(&NETWORK_TYPE)?
+        };
+        /// The authentication method; always `None` in OSPFv3.
+        authentication: OspfAuthentication = match block.get(&AUTHENTICATION_TYPE)? {
+            OspfAuthenticationType::None => OspfAuthentication::None,
+            OspfAuthenticationType::Simple => OspfAuthentication::Simple(block.get(&PASSWORD)?),
+            OspfAuthenticationType::Md5 => {
+                OspfAuthentication::Md5(block.pairs(&MESSAGE_DIGEST_KEY, &KEY_VALUE)?)
+            }
+        };
+        /// The BFD interval and multiplier, if BFD is used with the neighbours on this interface.
+        bfd_interval_and_multiplier: Option<(Duration, u8)> = block.block(&BFD).map(bfd_timers).transpose()?;
+    }
+}
 
-/// The password for OSPF simple authentication (RFC 2328 §D.2).
-pub static PASSWORD: Leaf = Leaf::new_affecting_sessions(
-    "auth-password",
-    Kind::Password,
-    "The password of simple authentication, up to 8 characters.",
-);
+keywords! {
+    pub(crate) enum OspfAuthenticationType {
+        None = "none",
+        Simple = "simple",
+        Md5 = "md5",
+    }
+}
 
-/// The ID of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_ID: Leaf = Leaf::new_affecting_sessions(
-    "id",
-    Kind::number(1, 255),
-    "The key ID; the same on all routers on the link.",
-);
+keywords! {
+    /// The OSPF network type (RFC 2328 §1.2).
+    pub enum OspfNetworkType {
+        /// A broadcast link, with a designated router.
+        Broadcast = "broadcast",
+        /// A link between exactly two routers.
+        PointToPoint = "point-to-point",
+    }
+}
 
-/// The secret of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_VALUE: Leaf =
-    Leaf::new_affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
-        .required();
+branches! {
+    /// An OSPF area.
+    AREA = list("area") {
+        /// The area, written as an IPv4 address; the backbone is 0.0.0.0.
+        AREA_ID = leaf("id", Kind::Address).disturbs(Flow);
+        DESCRIPTION;
+        INTERFACE;
+    }
 
-/// An MD5 key for OSPF authentication on an interface.
-pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
-    "message-digest-key",
-    &[&KEY_ID],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&KEY_VALUE)],
-    "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
-);
+    /// An MD5 key. All keys are accepted, and the one with the highest ID signs.
+    MESSAGE_DIGEST_KEY = list("message-digest-key") {
+        /// The key ID; the same on all routers on the link.
+        KEY_ID = number("id", 1, 255).disturbs(Flow);
+        DESCRIPTION;
+        /// The secret, up to 16 characters.
+        KEY_VALUE = leaf("secret", Kind::Password).required().disturbs(Flow);
+    }
 
-/// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::new_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
+    /// An adjacency ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.
+    BFD = container("bfd") {
+        BFD_INTERVAL;
+        BFD_MULTIPLIER;
+    }
+}
 
-/// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
-pub static RESTART_TIME: Leaf = Leaf::new_affecting_sessions(
-    "restart-time",
-    Kind::number(10, 1_800),
-    "The grace period that neighbors are asked for.",
-)
-.default_with_unit("100", "s");
+/// OSPFv2 authentication (RFC 2328 appendix D).
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum OspfAuthentication {
+    /// No authentication.
+    None,
+    /// Simple authentication, with a password of up to 8 bytes.
+    Simple(String),
+    /// MD5 authentication, with at least one key of up to 16 bytes, by key ID. The key with the highest ID signs.
+    Md5(BTreeMap<u8, String>),
+}
 
-/// The `graceful-restart` container of OSPF (RFC 3623, RFC 5187).
-pub static GRACEFUL_RESTART: Branch = Branch::container(
-    "graceful-restart",
-    &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
-    "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
-);
-
-/// The policy that selects which OSPF routes are installed in the FIB.
-pub static INBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
-    "inbound-policy",
-    Kind::Reference("policy"),
-    "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
-);
-
-/// BFD for the OSPF neighbours on an interface.
-pub static BFD: Branch = Branch::container(
-    "bfd",
-    &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
-    "An adjacency ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
-);
-
-/// An interface in an OSPF area.
-pub static INTERFACE: Branch = Branch::list(
-    "interface",
-    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&COST),
-        Item::Leaf(&HELLO_INTERVAL),
-        Item::Leaf(&DEAD_INTERVAL),
-        Item::Leaf(&PRIORITY),
-        Item::Leaf(&NETWORK_TYPE),
-        Item::Leaf(&PASSIVE),
-        Item::Leaf(&AUTHENTICATION_TYPE),
-        Item::Leaf(&PASSWORD),
-        Item::Branch(&MESSAGE_DIGEST_KEY),
-        Item::Branch(&BFD),
-    ],
-    "A network-interface in the area; of a shared one, name either half.",
-);
-
-/// An OSPF area.
-pub static AREA: Branch = Branch::list(
-    "area",
-    &[&AREA_ID],
-    &[Item::Leaf(&DESCRIPTION), Item::Branch(&INTERFACE)],
-    "An OSPF area.",
-);
-
-/// An OSPFv2 or OSPFv3 instance.
-pub static OSPF: Branch = Branch::list(
-    "ospf",
-    &[&VERSION],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ADVERTISE_DEFAULT),
-        Item::Leaf(&INBOUND_POLICY),
-        Item::Branch(&GRACEFUL_RESTART),
-        Item::Branch(&REDISTRIBUTE),
-        Item::Branch(&AREA),
-    ],
-    "Open Shortest Path First (RFC 2328, RFC 5340).",
-);
+fn read_interfaces(ospf: &Block, router: &view::Router<'_>) -> Result<Vec<OspfInterface>, Problem> {
+    let mut all = Vec::new();
+    for area in ospf.blocks(&AREA) {
+        for entry in area.blocks(&INTERFACE) {
+            all.push(OspfInterface::from_block(
+                entry,
+                area,
+                named_interface(entry, router)?,
+            )?);
+        }
+    }
+    Ok(all)
+}

@@ -1,110 +1,109 @@
 //! `authority router routing policy`: route filters and attributes.
 
+use ipnet::IpNet;
+
+use super::ChangeImpact::Flow;
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
+use super::declare::{choice, leaf, number};
+use super::{DESCRIPTION, Kind, Leaf};
+use crate::candidate::Block;
+use crate::problem::Problem;
 use crate::valid::Permission;
 
-/// Key of a policy `statement`: its sequence number.
-pub static SEQUENCE: Leaf = Leaf::new_affecting_sessions(
-    "sequence",
-    Kind::number(1, 9_999),
-    "Statements are evaluated in ascending order.",
-);
+branches! {
+    /// Filters received, advertised or redistributed routes; routes that match no statement are denied.
+    POLICY = list("policy") {
+        NAME;
+        DESCRIPTION;
+        STATEMENT;
+    }
+}
 
-/// Whether a policy statement accepts or rejects matching routes.
-pub static ACTION: Leaf = Leaf::new_affecting_sessions(
-    "permission",
-    Kind::Choice(keywords::<Permission>),
-    "Whether matching routes are accepted.",
-)
-.default("allow");
+section! {
+    /// One rule of a route policy. Rules are evaluated in ascending `sequence`.
+    #[non_exhaustive]
+    pub struct PolicyStatement(block);
 
-/// Key of a `match` entry: a route prefix.
-pub static PREFIX: Leaf =
-    Leaf::new_affecting_sessions("prefix", Kind::Prefix, "The destination of a route.");
+    /// The first matching statement decides.
+    STATEMENT = list("statement") {
+        /// Statements are evaluated in ascending order.
+        SEQUENCE = number("sequence", 1, 9_999).disturbs(Flow) => sequence: u16;
+        DESCRIPTION;
+        /// Whether matching routes are accepted.
+        ACTION = choice::<Permission>("permission").default("allow").disturbs(Flow) => permission: Permission;
+        /// Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole
+        /// or graceful-shutdown.
+        MATCH_COMMUNITY = leaf("match-community", Kind::Text).repeatable().disturbs(Flow)
+            => matched_communities: Vec<String>;
+        /// Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an
+        /// AS number.
+        MATCH_AS_PATH = leaf("match-as-path", Kind::Pattern).repeatable().disturbs(Flow)
+            => as_path_regexes: Vec<String>;
+        MATCH;
+        SET_ATTRIBUTES;
+    }
 
-/// The maximum length of more specific prefixes that also match.
-pub static MAX_PREFIX_LENGTH: Leaf = Leaf::new_affecting_sessions(
-    "up-to",
-    Kind::number(0, 128),
-    "And all longer prefixes within it, up to this length.",
-);
+    /// Attributes that the routes get.
+    SET_ATTRIBUTES = container("set") {
+        PATH_ATTRIBUTES => set_attributes: BgpPathAttributes;
+        /// Communities that are added to those of the route.
+        ADD_COMMUNITY = leaf("community", Kind::Text).repeatable().disturbs(Flow) => added_communities: Vec<String>;
+    }
 
-/// A prefix that a policy statement matches.
-pub static MATCH: Branch = Branch::list(
-    "match",
-    &[&PREFIX],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MAX_PREFIX_LENGTH)],
-    "The routes that the statement matches; without any match, all routes.",
-);
+    derived {
+        /// The prefixes to match, each with the maximum length of more specific prefixes that also match. Empty matches
+        /// all routes.
+        prefixes_with_max_len: Vec<(IpNet, u8)> = block.map_blocks(&MATCH, |it| {
+            let prefix: IpNet = it.get(&PREFIX)?;
+            Ok((prefix, it.find(&MAX_PREFIX_LENGTH)?.unwrap_or(prefix.prefix_len())))
+        })?;
+    }
+}
 
-/// The BGP `LOCAL_PREF` to set (RFC 4271 §5.1.5).
-pub static LOCAL_PREFERENCE: Leaf = Leaf::new_affecting_sessions(
-    "local-preference",
-    Kind::number(0, 4_294_967_295),
-    "Within the autonomous system the path with the higher one wins; BGP assumes 100.",
-);
+branches! {
+    /// The routes that the statement matches; without any match, all routes.
+    MATCH = list("match") {
+        /// The destination of a route.
+        PREFIX = leaf("prefix", Kind::Prefix).disturbs(Flow);
+        DESCRIPTION;
+        /// And all longer prefixes within it, up to this length.
+        MAX_PREFIX_LENGTH = number("up-to", 0, 128).disturbs(Flow);
+    }
+}
 
-/// The BGP multi-exit discriminator to set (RFC 4271 §5.1.4).
-pub static MED: Leaf = Leaf::new_affecting_sessions(
-    "med",
-    Kind::number(0, 4_294_967_295),
-    "Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.",
-);
+section! {
+    /// BGP path attributes to set on routes (RFC 4271 §5.1).
+    #[derive(Copy, Default)]
+    #[non_exhaustive]
+    pub struct BgpPathAttributes(block);
 
-/// How many extra times the local AS number is prepended to the AS path.
-pub static AS_PATH_PREPEND_COUNT: Leaf = Leaf::new_affecting_sessions(
-    "prepend",
-    Kind::number(1, 10),
-    "Number of extra times that local-as is prepended to the AS path.",
-);
+    /// The BGP attributes that a policy or a standby node sets.
+    PATH_ATTRIBUTES = group() {
+        /// Within the autonomous system the path with the higher one wins; BGP assumes 100.
+        LOCAL_PREFERENCE = number("local-preference", 0, 4_294_967_295).disturbs(Flow) => local_preference: Option<u32>;
+        /// Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.
+        MED = number("med", 0, 4_294_967_295).disturbs(Flow) => med: Option<u32>;
+        /// Number of extra times that local-as is prepended to the AS path.
+        AS_PATH_PREPEND_COUNT = number("prepend", 1, 10).disturbs(Flow);
+    }
 
-/// BGP communities (RFC 1997) of which a route must have one to match.
-pub static MATCH_COMMUNITY: Leaf = Leaf::new_affecting_sessions("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").with_multiple_values();
+    derived {
+        /// How many extra times the local AS number is prepended to `AS_PATH`.
+        as_path_prepend_count: u8 = block.find(&AS_PATH_PREPEND_COUNT)?.unwrap_or_default();
+    }
+}
 
-/// Regular expressions of which a route's BGP `AS_PATH` must match one.
-pub static MATCH_AS_PATH: Leaf = Leaf::new_affecting_sessions("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").with_multiple_values();
-
-/// BGP communities (RFC 1997) to add to a route.
-pub static ADD_COMMUNITY: Leaf = Leaf::new_affecting_sessions(
-    "community",
-    Kind::Text,
-    "Communities that are added to those of the route.",
-)
-.with_multiple_values();
-
-/// The BGP attributes that a policy statement sets.
-pub static SET_ATTRIBUTES: Branch = Branch::container(
-    "set",
-    &[
-        Item::Leaf(&LOCAL_PREFERENCE),
-        Item::Leaf(&MED),
-        Item::Leaf(&AS_PATH_PREPEND_COUNT),
-        Item::Leaf(&ADD_COMMUNITY),
-    ],
-    "Attributes that the routes get.",
-);
-
-/// One rule of a route policy.
-pub static STATEMENT: Branch = Branch::list(
-    "statement",
-    &[&SEQUENCE],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ACTION),
-        Item::Leaf(&MATCH_COMMUNITY),
-        Item::Leaf(&MATCH_AS_PATH),
-        Item::Branch(&MATCH),
-        Item::Branch(&SET_ATTRIBUTES),
-    ],
-    "The first matching statement decides.",
-);
-
-/// A route policy, which filters received, advertised or redistributed routes.
-pub static POLICY: Branch = Branch::list(
-    "policy",
-    &[&NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Branch(&STATEMENT)],
-    "Filters received, advertised or redistributed routes; routes that match no statement are denied.",
-);
+/// The statements of the policy that `leaf` names, in ascending order.
+pub(super) fn referenced_policy(
+    block: &Block,
+    leaf: &'static Leaf,
+    routing: &Block,
+) -> Result<Option<Vec<PolicyStatement>>, Problem> {
+    let name: Option<String> = block.find(leaf)?;
+    let Some(policy) = name.and_then(|it| routing.named_entry(&POLICY, &it)) else {
+        return Ok(None);
+    };
+    let mut statements: Vec<PolicyStatement> = policy.field(&STATEMENT)?;
+    statements.sort_by_key(|it| it.sequence);
+    Ok(Some(statements))
+}

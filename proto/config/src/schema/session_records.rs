@@ -1,17 +1,111 @@
-//! Schema of session records and their collectors.
+//! Session records and their collectors.
+
+use core::time::Duration;
+use std::net::SocketAddr;
+
+use types::Name;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, keywords};
-use crate::valid::RecordTransport;
+use super::declare::{choice, flag, leaf, number};
+use super::{DESCRIPTION, Kind};
+use crate::candidate::Block;
+use crate::keyword::Keyword;
+use crate::problem::Problem;
 
-impl Keyword for RecordTransport {
-    const WORDS: &[(&str, Self)] = &[("tcp", Self::Tcp), ("udp", Self::Udp)];
+section! {
+    /// Which session records are exported, and where to.
+    #[derive(Default)]
+    pub struct SessionRecords(block);
+
+    /// Session records and their collectors.
+    RECORD_SETTINGS = group() {
+        SESSION_RECORDS;
+        IPFIX_COLLECTOR;
+        SYSLOG_COLLECTOR;
+    }
+
+    /// Selects the session records that collectors receive.
+    SESSION_RECORDS = container("session-records") {
+        /// Record the start and the takeover of a session, besides its end.
+        INCLUDE_SESSION_STARTS = flag("include-start-record").default("true") => include_session_starts: bool;
+        /// Record first packets that policy or a limit refuses.
+        INCLUDE_DENIED_FLOWS = flag("include-error-records").default("true") => include_denied_flows: bool;
+        /// Send the records to the router's OpenTelemetry collector, as logs.
+        EXPORT_AS_OTLP_LOGS = flag("opentelemetry").default("false") => export_as_otlp_logs: bool;
+    }
+
+    derived {
+        /// The IPFIX and syslog collectors.
+        collectors: Vec<RecordCollector> = block.blocks(&IPFIX_COLLECTOR).map(read_ipfix_collector)
+            .chain(block.blocks(&SYSLOG_COLLECTOR).map(read_syslog_collector))
+            .collect::<Result<_, _>>()?;
+    }
+}
+
+branches! {
+    /// Receives session records as IPFIX.
+    IPFIX_COLLECTOR = list("ipfix-collector") {
+        NAME;
+        DESCRIPTION;
+        /// The collector's address, which each node's Linux must reach.
+        COLLECTOR_ADDRESS = leaf("ip-address", Kind::Address).required();
+        /// The collector's port.
+        IPFIX_PORT = number("port", 1, 65_535).default("4739");
+        /// The transport.
+        IPFIX_PROTOCOL = choice::<RecordTransport>("protocol").default("tcp");
+        /// Interval between templates over UDP.
+        TEMPLATE_REFRESH = number("template-refresh-interval", 1, 1_800).default("60").unit("s");
+    }
+
+    /// Receives session records as syslog messages.
+    SYSLOG_COLLECTOR = list("syslog-collector") {
+        NAME;
+        DESCRIPTION;
+        COLLECTOR_ADDRESS;
+        /// The collector's port.
+        SYSLOG_PORT = number("port", 1, 65_535).default("514");
+        /// The transport.
+        SYSLOG_PROTOCOL = choice::<RecordTransport>("protocol").default("udp");
+        /// The facility of the messages.
+        FACILITY = choice::<Facility>("facility").default("local0");
+    }
+}
+
+keywords! {
+    /// The transport to a collector.
+    pub enum RecordTransport {
+        /// Records are sent over TCP.
+        Tcp = "tcp",
+        /// Records are sent over UDP.
+        Udp = "udp",
+    }
+}
+
+/// An IPFIX or syslog collector.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct RecordCollector {
+    /// The collector's name, which is unique among collectors of the same format.
+    pub name: Name,
+    /// The collector's IP address and port.
+    pub address: SocketAddr,
+    /// Whether records are sent to the collector by TCP or UDP.
+    pub transport: RecordTransport,
+    /// The format in which the collector receives records.
+    pub format: RecordFormat,
+}
+
+/// The encoding of session records.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum RecordFormat {
+    /// IPFIX (RFC 7011), with this interval between templates over UDP.
+    Ipfix(Duration),
+    /// Syslog (RFC 5424), with this facility code.
+    Syslog(u8),
 }
 
 /// A syslog facility code (RFC 5424 §6.2.1).
 #[derive(Clone, Copy)]
-pub(crate) struct Facility(pub(crate) u8);
+struct Facility(u8);
 
 impl Keyword for Facility {
     const WORDS: &[(&str, Self)] = &[
@@ -26,99 +120,20 @@ impl Keyword for Facility {
     ];
 }
 
-const COLLECTOR_PORT: Leaf = Leaf::new("port", Kind::number(1, 65_535), "The collector's port.");
-const COLLECTOR_PROTOCOL: Leaf = Leaf::new(
-    "protocol",
-    Kind::Choice(keywords::<RecordTransport>),
-    "The transport.",
-);
+fn read_ipfix_collector(block: &Block) -> Result<RecordCollector, Problem> {
+    Ok(RecordCollector {
+        name: block.get(&NAME)?,
+        address: SocketAddr::new(block.get(&COLLECTOR_ADDRESS)?, block.get(&IPFIX_PORT)?),
+        transport: block.get(&IPFIX_PROTOCOL)?,
+        format: RecordFormat::Ipfix(block.get(&TEMPLATE_REFRESH)?),
+    })
+}
 
-/// The IP address of an IPFIX or syslog collector of session records.
-pub static COLLECTOR_ADDRESS: Leaf = Leaf::new(
-    "ip-address",
-    Kind::Address,
-    "The collector's address, which each node's Linux must reach.",
-)
-.required();
-/// The port of an IPFIX collector.
-pub static IPFIX_PORT: Leaf = COLLECTOR_PORT.default("4739");
-/// The transport to an IPFIX collector.
-pub static IPFIX_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("tcp");
-/// The interval at which IPFIX templates are resent over UDP.
-pub static TEMPLATE_REFRESH: Leaf = Leaf::new(
-    "template-refresh-interval",
-    Kind::number(1, 1_800),
-    "Interval between templates over UDP.",
-)
-.default_with_unit("60", "s");
-/// The port of a syslog server.
-pub static SYSLOG_PORT: Leaf = COLLECTOR_PORT.default("514");
-/// The transport to a syslog server.
-pub static SYSLOG_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("udp");
-/// The facility of syslog messages.
-pub static FACILITY: Leaf = Leaf::new(
-    "facility",
-    Kind::Choice(keywords::<Facility>),
-    "The facility of the messages.",
-)
-.default("local0");
-/// Whether session records are also exported when a session starts or is taken over.
-pub static INCLUDE_SESSION_STARTS: Leaf = Leaf::new(
-    "include-start-record",
-    Kind::Flag,
-    "Record the start and the takeover of a session, besides its end.",
-)
-.default("true");
-/// Whether session records are exported for first packets that a policy or limit denies.
-pub static INCLUDE_DENIED_FLOWS: Leaf = Leaf::new(
-    "include-error-records",
-    Kind::Flag,
-    "Record first packets that policy or a limit refuses.",
-)
-.default("true");
-/// Whether session records are sent to the OpenTelemetry collector as logs.
-pub static EXPORT_AS_OTLP_LOGS: Leaf = Leaf::new(
-    "opentelemetry",
-    Kind::Flag,
-    "Send the records to the router's OpenTelemetry collector, as logs.",
-)
-.default("false");
-
-/// An IPFIX collector that receives session records.
-pub static IPFIX_COLLECTOR: Branch = Branch::list(
-    "ipfix-collector",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&COLLECTOR_ADDRESS),
-        Item::Leaf(&IPFIX_PORT),
-        Item::Leaf(&IPFIX_PROTOCOL),
-        Item::Leaf(&TEMPLATE_REFRESH),
-    ],
-    "Receives session records as IPFIX.",
-);
-
-/// A syslog server that receives session records.
-pub static SYSLOG_COLLECTOR: Branch = Branch::list(
-    "syslog-collector",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&COLLECTOR_ADDRESS),
-        Item::Leaf(&SYSLOG_PORT),
-        Item::Leaf(&SYSLOG_PROTOCOL),
-        Item::Leaf(&FACILITY),
-    ],
-    "Receives session records as syslog messages.",
-);
-
-/// The `session-records` container, which selects the records that all collectors receive.
-pub static SESSION_RECORDS: Branch = Branch::container(
-    "session-records",
-    &[
-        Item::Leaf(&INCLUDE_SESSION_STARTS),
-        Item::Leaf(&INCLUDE_DENIED_FLOWS),
-        Item::Leaf(&EXPORT_AS_OTLP_LOGS),
-    ],
-    "Selects the session records that collectors receive.",
-);
+fn read_syslog_collector(block: &Block) -> Result<RecordCollector, Problem> {
+    Ok(RecordCollector {
+        name: block.get(&NAME)?,
+        address: SocketAddr::new(block.get(&COLLECTOR_ADDRESS)?, block.get(&SYSLOG_PORT)?),
+        transport: block.get(&SYSLOG_PROTOCOL)?,
+        format: RecordFormat::Syslog(block.get::<Facility>(&FACILITY)?.0),
+    })
+}

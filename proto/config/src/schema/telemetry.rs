@@ -1,137 +1,89 @@
-//! Schema of the OpenTelemetry export.
+//! The OpenTelemetry export.
 
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::keywords;
-use crate::valid::{OtlpCompression, OtlpProtocol};
+use core::time::Duration;
 
-/// The base URL of the OpenTelemetry collector.
-pub static ENDPOINT: Leaf = Leaf::new("endpoint", Kind::Url, "The collector, such as http://192.0.2.50:4318; HTTP appends /v1/metrics, /v1/traces or /v1/logs.").required();
+use super::declare::{choice, flag, leaf, number};
+use super::{DESCRIPTION, Kind};
+use crate::valid::Secret;
 
-/// The OTLP transport: HTTP or gRPC.
-pub static PROTOCOL: Leaf = Leaf::new(
-    "protocol",
-    Kind::Choice(keywords::<OtlpProtocol>),
-    "How OTLP is carried.",
-)
-.default("http");
+section! {
+    /// An OpenTelemetry collector. An omitted setting is `None`, so that an `OTEL_*` variable can supply it.
+    #[non_exhaustive]
+    pub struct Collector(block);
 
-/// The compression of OTLP export requests.
-pub static COMPRESSION: Leaf = Leaf::new(
-    "compression",
-    Kind::Choice(keywords::<OtlpCompression>),
-    "Compression of requests.",
-)
-.default("none");
+    /// Each node sends its metrics, traces and events to a collector.
+    OPENTELEMETRY = container("opentelemetry") {
+        /// The collector, such as http://192.0.2.50:4318; HTTP appends /v1/metrics, /v1/traces or /v1/logs.
+        ENDPOINT = leaf("endpoint", Kind::Url).required() => endpoint: String;
+        /// How OTLP is carried.
+        PROTOCOL = choice::<OtlpProtocol>("protocol").default("http") => protocol: Option<OtlpProtocol>;
+        /// Compression of requests.
+        COMPRESSION = choice::<OtlpCompression>("compression").default("none") => compression: Option<OtlpCompression>;
+        /// Time after which an unanswered request is retried.
+        TIMEOUT = number("timeout", 1, 60).default("5").unit("s") => timeout: Option<Duration>;
+        /// Whether to send metrics.
+        EXPORT_METRICS = flag("export-metrics").default("true") => export_metrics: Option<bool>;
+        /// Whether to send traces.
+        EXPORT_TRACES = flag("export-traces").default("true") => export_traces: Option<bool>;
+        /// Whether to send events and session records.
+        EXPORT_LOGS = flag("export-logs").default("true") => export_logs: Option<bool>;
+        /// Interval between metric exports.
+        METRICS_INTERVAL = number("metrics-interval", 1, 3_600).default("15").unit("s")
+            => metrics_interval: Option<Duration>;
+        /// The file on each node with the CA certificates trusted for an https collector.
+        CA_FILE = leaf("ca-file", Kind::Text).default("/etc/ssl/certs/ca-certificates.crt") => ca_file: Option<String>;
+        /// The PEM file on each node with the certificate chain to present to an https collector.
+        CERTIFICATE_FILE = leaf("client-certificate-file", Kind::Text) => certificate_file: Option<String>;
+        /// The PEM file with the client certificate's key, if the certificate's file lacks it.
+        KEY_FILE = leaf("client-key-file", Kind::Text) => key_file: Option<String>;
+        HEADER;
+        ATTRIBUTE;
+    }
 
-/// The timeout after which an unanswered OTLP export request is retried.
-pub static TIMEOUT: Leaf = Leaf::new(
-    "timeout",
-    Kind::number(1, 60),
-    "Time after which an unanswered request is retried.",
-)
-.default_with_unit("5", "s");
-
-/// Whether metrics are exported.
-pub static EXPORT_METRICS: Leaf = signal_enabled_leaf("export-metrics", "Whether to send metrics.");
-/// Whether traces are exported.
-pub static EXPORT_TRACES: Leaf = signal_enabled_leaf("export-traces", "Whether to send traces.");
-/// Whether events and session records are exported as logs.
-pub static EXPORT_LOGS: Leaf =
-    signal_enabled_leaf("export-logs", "Whether to send events and session records.");
-
-const fn signal_enabled_leaf(name: &'static str, help: &'static str) -> Leaf {
-    Leaf::new(name, Kind::Flag, help).default("true")
+    derived {
+        /// The headers that are added to every export request.
+        headers: Vec<(String, Secret)> = block.pairs(&HEADER, &HEADER_SECRET)?;
+        /// The resource attributes that are added to all exported telemetry.
+        attributes: Vec<(String, String)> = block.pairs(&ATTRIBUTE, &ATTRIBUTE_VALUE)?;
+    }
 }
 
-/// The interval between metric exports.
-pub static METRICS_INTERVAL: Leaf = Leaf::new(
-    "metrics-interval",
-    Kind::number(1, 3_600),
-    "Interval between metric exports.",
-)
-.default_with_unit("15", "s");
+keywords! {
+    /// The compression of OTLP requests.
+    pub enum OtlpCompression {
+        /// Requests are not compressed.
+        None = "none",
+        /// Requests are compressed with gzip.
+        Gzip = "gzip",
+    }
+}
 
-/// The file with the CA certificates that are trusted for an HTTPS OTLP collector.
-pub static CA_FILE: Leaf = Leaf::new(
-    "ca-file",
-    Kind::Text,
-    "The file on each node with the CA certificates trusted for an https collector.",
-)
-.default("/etc/ssl/certs/ca-certificates.crt");
+keywords! {
+    /// The transport of OTLP.
+    pub enum OtlpProtocol {
+        /// OTLP as protobuf in an HTTP POST.
+        Http = "http",
+        /// OTLP over gRPC.
+        Grpc = "grpc",
+    }
+}
 
-/// The file with the client certificate that a node presents to an HTTPS OTLP collector.
-pub static CERTIFICATE_FILE: Leaf = Leaf::new(
-    "client-certificate-file",
-    Kind::Text,
-    "The PEM file on each node with the certificate chain to present to an https collector.",
-);
+branches! {
+    /// An HTTP header or gRPC metadata entry of every request.
+    HEADER = list("header") {
+        /// The header's name, such as authorization.
+        HEADER_NAME = leaf("name", Kind::Name);
+        DESCRIPTION;
+        /// The header's value, which is never shown. Quote it if it has spaces.
+        HEADER_SECRET = leaf("secret", Kind::Credential).required();
+    }
 
-/// The file with the private key of the OTLP client certificate.
-pub static KEY_FILE: Leaf = Leaf::new(
-    "client-key-file",
-    Kind::Text,
-    "The PEM file with the client certificate's key, if the certificate's file lacks it.",
-);
-
-/// Key of a `header` entry: the header name.
-pub static HEADER_NAME: Leaf = Leaf::new(
-    "name",
-    Kind::Name,
-    "The header's name, such as authorization.",
-);
-
-/// The secret value of a header in OTLP export requests.
-pub static HEADER_SECRET: Leaf = Leaf::new(
-    "secret",
-    Kind::Credential,
-    "The header's value, which is never shown. Quote it if it has spaces.",
-)
-.required();
-
-/// An HTTP header or gRPC metadata entry that is added to every OTLP export request.
-pub static HEADER: Branch = Branch::list(
-    "header",
-    &[&HEADER_NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
-    "An HTTP header or gRPC metadata entry of every request.",
-);
-
-/// Key of a `resource-attribute` entry: the attribute name.
-pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
-    "name",
-    Kind::DottedName,
-    "The attribute's name, such as deployment.environment.name.",
-);
-
-/// The value of an OpenTelemetry resource attribute.
-pub static ATTRIBUTE_VALUE: Leaf =
-    Leaf::new("value", Kind::Text, "The attribute's value.").required();
-
-/// An OpenTelemetry resource attribute that is added to all exported telemetry.
-pub static ATTRIBUTE: Branch = Branch::list(
-    "resource-attribute",
-    &[&ATTRIBUTE_NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ATTRIBUTE_VALUE)],
-    "An attribute of all telemetry. It replaces a built-in one of the same name.",
-);
-
-/// The `opentelemetry` container: export to an OTLP collector.
-pub static OPENTELEMETRY: Branch = Branch::container(
-    "opentelemetry",
-    &[
-        Item::Leaf(&ENDPOINT),
-        Item::Leaf(&PROTOCOL),
-        Item::Leaf(&COMPRESSION),
-        Item::Leaf(&TIMEOUT),
-        Item::Leaf(&EXPORT_METRICS),
-        Item::Leaf(&EXPORT_TRACES),
-        Item::Leaf(&EXPORT_LOGS),
-        Item::Leaf(&METRICS_INTERVAL),
-        Item::Leaf(&CA_FILE),
-        Item::Leaf(&CERTIFICATE_FILE),
-        Item::Leaf(&KEY_FILE),
-        Item::Branch(&HEADER),
-        Item::Branch(&ATTRIBUTE),
-    ],
-    "Each node sends its metrics, traces and events to a collector.",
-);
+    /// An attribute of all telemetry. It replaces a built-in one of the same name.
+    ATTRIBUTE = list("resource-attribute") {
+        /// The attribute's name, such as deployment.environment.name.
+        ATTRIBUTE_NAME = leaf("name", Kind::DottedName);
+        DESCRIPTION;
+        /// The attribute's value.
+        ATTRIBUTE_VALUE = leaf("value", Kind::Text).required();
+    }
+}

@@ -1,356 +1,237 @@
 //! `authority router tunnel`: WireGuard and IPsec tunnels.
 
-use types::ClusterVersion;
+use core::time::Duration;
+use std::net::IpAddr;
 
+use ipnet::IpNet;
+use types::{ClusterVersion, Giid, Name};
+
+use super::ChangeImpact::{Flow, Interface};
 use super::authority::NAME;
-use super::interface::{GATEWAY, INTERFACE_TENANT, IP_ADDRESS, PREFIX_LENGTH, SOURCE_NAT};
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
+use super::declare::{flag, leaf, number};
+use super::dns::canonical_name;
+use super::host_service::HOST_SERVICE;
+use super::interface::{
+    DNS_FORWARDER, ENFORCED_MSS, GATEWAY, INTERFACE_TENANT, IP_ADDRESS, PREFIX_LENGTH, SOURCE_NAT,
+};
+use super::nat::BIDIRECTIONAL_NAT;
+use super::{DESCRIPTION, Kind, Leaf};
+use crate::key_pair::{PrivateKey, PublicKey};
+use crate::valid::{Der, IpsecAuthentication, TunnelHost, TunnelProtocol};
+use crate::validate::tunnel::{global_id_of, mtu_of};
+use crate::value::Value;
 
 /// The most tunnels of one router. Each has its own namespaces and devices, and may have its own daemon.
 pub const MAX_TUNNELS: usize = 64;
 /// The most WireGuard peers of one router.
 pub const MAX_WIREGUARD_PEERS: usize = 2_000;
 
-const PORT: Kind = Kind::number(1, 65_535);
+/// The keepalive interval of a peer with an endpoint. It is below the shortest common UDP timeout of a NAT.
+const DEFAULT_SITE_KEEPALIVE: Duration = Duration::from_secs(25);
 
 /// Marks the device-interface that validation derives from a tunnel. No branch lists this leaf, so no user can set it.
-pub(crate) static DERIVED_FROM_TUNNEL: Leaf = Leaf::new("tunnel", Kind::Flag, "");
+pub(crate) static DERIVED_FROM_TUNNEL: Leaf = flag("tunnel");
 
-/// Whether a tunnel connects to its peers.
-pub static TUNNEL_ENABLED: Leaf = Leaf::new_affecting_interface(
-    "enabled",
-    Kind::Flag,
-    "Whether the tunnel connects. A disabled tunnel is down, and traffic for its networks is dropped.",
-)
-.default("true");
+section! {
+    /// A VPN tunnel. Each node also has a derived device-interface and network-interface of the same name, which hold the
+    /// tunnel's tenant, addresses and services.
+    #[non_exhaustive]
+    pub struct Tunnel(block);
 
-/// The global interface ID of a tunnel.
-pub static TUNNEL_GLOBAL_ID: Leaf = Leaf::new_affecting_interface(
-    "global-id",
-    Kind::number(1, 65_534),
-    "Number of the interface (GIID); a tunnel also takes the next one. By default derived from its name.",
-);
+    /// A VPN that follows the active node; at most 64. Other settings name it like a network-interface.
+    TUNNEL = list("tunnel") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Whether the tunnel connects. A disabled tunnel is down, and traffic for its networks is dropped.
+        TUNNEL_ENABLED = flag("enabled").default("true").disturbs(Interface) => is_enabled: bool;
+        /// Number of the interface (GIID); a tunnel also takes the next one. By default derived from its name.
+        TUNNEL_GLOBAL_ID = number("global-id", 1, 65_534).disturbs(Interface);
+        INTERFACE_TENANT;
+        /// Largest IP packet inside the tunnel; by default 1420 for WireGuard and 1400 for IPsec.
+        TUNNEL_MTU = number("mtu", 1_280, 9_000).unit("bytes").disturbs(Interface);
+        /// Upper bound for the MSS option of TCP connections through this tunnel; automatic derives it from the MTU.
+        TUNNEL_ENFORCED_MSS = leaf("enforced-mss", ENFORCED_MSS.kind).default("automatic").unit("bytes").disturbs(Flow);
+        SOURCE_NAT;
+        DNS_FORWARDER;
+        /// An interface that may carry the encrypted packets, in order of preference; by default the one that the
+        /// routes select.
+        TUNNEL_UPLINK = leaf("uplink", Kind::Reference("network-interface")).repeatable().disturbs(Flow)
+            => uplinks: Vec<Name>;
+        /// A network that is routed into the tunnel, and never to an uplink.
+        REMOTE_NETWORK = leaf("remote-network", Kind::Prefix).repeatable().disturbs(Flow)
+            => remote_networks: Vec<IpNet>;
+        TUNNEL_ADDRESS;
+        BIDIRECTIONAL_NAT;
+        HOST_SERVICE;
+        WIREGUARD;
+        IPSEC;
+    }
 
-/// The IP MTU inside a tunnel.
-pub static TUNNEL_MTU: Leaf = Leaf::new_affecting_interface(
-    "mtu",
-    Kind::number(1_280, 9_000),
-    "Largest IP packet inside the tunnel; by default 1420 for WireGuard and 1400 for IPsec.",
-)
-.unit("bytes");
+    derived {
+        /// The global ID of the interface that carries the decrypted packets.
+        giid: Giid = Giid(global_id_of(block));
+        /// The global ID of the link that carries the encrypted packets. It is not a network-interface.
+        outer_giid: Giid = Giid(giid.0 + 1);
+        /// The largest IP packet inside the tunnel.
+        mtu: u16 = mtu_of(block);
+        /// The VPN protocol and its settings.
+        protocol: TunnelProtocol = match block.field(&IPSEC)? {
+            Some(ipsec) => TunnelProtocol::Ipsec(Box::new(ipsec)),
+            None => TunnelProtocol::WireGuard(block.field(&WIREGUARD)?),
+        };
+    }
+}
 
-/// The upper limit for the TCP MSS option of connections through a tunnel.
-pub static TUNNEL_ENFORCED_MSS: Leaf = Leaf::new_affecting_sessions(
-    "enforced-mss",
-    super::interface::ENFORCED_MSS.kind,
-    "Upper bound for the MSS option of TCP connections through this tunnel; automatic derives it from the MTU.",
-)
-.default_with_unit("automatic", "bytes");
+branches! {
+    /// The router's address inside the tunnel, with its subnet. Addresses in 169.254.0.0/16 are allowed.
+    TUNNEL_ADDRESS = list("address") {
+        IP_ADDRESS;
+        DESCRIPTION;
+        PREFIX_LENGTH;
+        GATEWAY;
+    }
+}
 
-/// An address inside a tunnel.
-pub static TUNNEL_ADDRESS: Branch = Branch::list(
-    "address",
-    &[&IP_ADDRESS],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&PREFIX_LENGTH),
-        Item::Leaf(&GATEWAY),
-    ],
-    "The router's address inside the tunnel, with its subnet. Addresses in 169.254.0.0/16 are allowed.",
-);
+section! {
+    /// The settings of a WireGuard interface.
+    #[non_exhaustive]
+    pub struct WireGuard(block);
 
-/// The interfaces that may carry a tunnel's encrypted packets.
-pub static TUNNEL_UPLINK: Leaf = Leaf::new_affecting_sessions(
-    "uplink",
-    Kind::Reference("network-interface"),
-    "An interface that may carry the encrypted packets, in order of preference; by default the one that the routes select.",
-)
-.with_multiple_values();
+    /// Makes this a WireGuard tunnel.
+    WIREGUARD = container("wireguard") {
+        /// The key of both nodes, such as the output of: wg genkey. 'show tunnels' prints its public key.
+        WIREGUARD_PRIVATE_KEY = leaf("private-key", Kind::PrivateKey).required().disturbs(Interface)
+            => private_key: PrivateKey;
+        /// The UDP port on the router's addresses; each tunnel needs its own.
+        LISTEN_PORT = number("listen-port", 1, 65_535).default("51820").disturbs(Interface) => listen_port: u16;
+        /// The address or name that 'tunnel add-user' gives to clients; by default the address of the uplink in use.
+        PUBLIC_ADDRESS = leaf("public-address", Kind::AddressOrHostName) => public_address: Option<TunnelHost>;
+        /// Whether each allowed-ip, except 0.0.0.0/0 and ::/0, is routed into the tunnel.
+        ROUTE_ALLOWED_IPS = flag("route-allowed-ips").default("true").disturbs(Flow) => routes_allowed_ips: bool;
+        WIREGUARD_PEER;
+    }
 
-/// The networks that are routed into a tunnel.
-pub static REMOTE_NETWORK: Leaf = Leaf::new_affecting_sessions(
-    "remote-network",
-    Kind::Prefix,
-    "A network that is routed into the tunnel, and never to an uplink.",
-)
-.with_multiple_values();
+    derived {
+        /// The enabled peers.
+        peers: Vec<WireGuardPeer> =
+            block.map_blocks_where(&WIREGUARD_PEER, &WIREGUARD_PEER_ENABLED, true, WireGuardPeer::from_block)?;
+        /// The disabled peers, whose addresses stay reserved and routed into the tunnel.
+        disabled_peers: Vec<WireGuardPeer> =
+            block.map_blocks_where(&WIREGUARD_PEER, &WIREGUARD_PEER_ENABLED, false, WireGuardPeer::from_block)?;
+    }
+}
 
-/// The pair's WireGuard key.
-pub static WIREGUARD_PRIVATE_KEY: Leaf = Leaf::new_affecting_interface(
-    "private-key",
-    Kind::PrivateKey,
-    "The key of both nodes, such as the output of: wg genkey. 'show tunnels' prints its public key.",
-)
-.required();
+section! {
+    /// A remote site or user of a WireGuard tunnel.
+    #[non_exhaustive]
+    pub struct WireGuardPeer(block);
 
-/// The UDP port of a WireGuard tunnel.
-pub static LISTEN_PORT: Leaf = Leaf::new_affecting_interface(
-    "listen-port",
-    PORT,
-    "The UDP port on the router's addresses; each tunnel needs its own.",
-)
-.default("51820");
+    /// A remote site or user; at most 2000 in all tunnels.
+    WIREGUARD_PEER = list("peer") {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// Whether the peer may connect. Traffic for a disabled peer is dropped.
+        WIREGUARD_PEER_ENABLED = flag("enabled").default("true").disturbs(Flow);
+        /// The peer's public key.
+        WIREGUARD_PUBLIC_KEY = leaf("public-key", Kind::PublicKey).required().disturbs(Flow) => public_key: PublicKey;
+        /// An additional key that both ends have, such as the output of: wg genpsk.
+        WIREGUARD_PRE_SHARED_KEY = leaf("pre-shared-key", Kind::PrivateKey).disturbs(Flow)
+            => pre_shared_key: Option<PrivateKey>;
+        /// Addresses that the peer may send from, and whose packets it receives.
+        ALLOWED_IP = leaf("allowed-ip", Kind::Prefix).at_least_one().disturbs(Flow) => allowed_ips: Vec<IpNet>;
+        /// A network that the peer may reach. With this or allowed-uplink, no firewall rule or service lets it reach
+        /// anything else.
+        ALLOWED_NETWORK = leaf("allowed-network", Kind::Prefix).repeatable().disturbs(Flow).since(ClusterVersion::V18)
+            => allowed_networks: Vec<IpNet>;
+        /// An interface through which the peer may reach any address, besides its allowed-network.
+        ALLOWED_UPLINK = leaf("allowed-uplink", Kind::Reference("network-interface")).repeatable().disturbs(Flow)
+            .since(ClusterVersion::V18) => allowed_uplinks: Vec<Name>;
+        /// Where the router contacts the peer. Without it, the peer must connect first, and its absence is no fault.
+        ENDPOINT = leaf("endpoint", Kind::AddressOrHostName).disturbs(Flow) => endpoint: Option<TunnelHost>;
+        /// The UDP port of the endpoint.
+        ENDPOINT_PORT = number("endpoint-port", 1, 65_535).default("51820").disturbs(Flow) => endpoint_port: u16;
+        /// Time between keepalive packets, or 0 for none; by default 25 with an endpoint, and 0 without.
+        PERSISTENT_KEEPALIVE = number("persistent-keepalive", 0, 65_535).unit("s");
+    }
 
-/// The endpoint in generated client configurations.
-pub static PUBLIC_ADDRESS: Leaf = Leaf::new(
-    "public-address",
-    Kind::AddressOrHostName,
-    "The address or name that 'tunnel add-user' gives to clients; by default the address of the uplink in use.",
-);
+    derived {
+        /// The interval of keepalive packets, if the router sends any. A peer with an `endpoint` has one by default.
+        persistent_keepalive: Option<Duration> = block.find(&PERSISTENT_KEEPALIVE)?
+            .or(endpoint.as_ref().map(|_| DEFAULT_SITE_KEEPALIVE))
+            .filter(|it| !it.is_zero());
+    }
+}
 
-/// Whether the peers' allowed addresses are routed into the tunnel.
-pub static ROUTE_ALLOWED_IPS: Leaf = Leaf::new_affecting_sessions(
-    "route-allowed-ips",
-    Kind::Flag,
-    "Whether each allowed-ip, except 0.0.0.0/0 and ::/0, is routed into the tunnel.",
-)
-.default("true");
+section! {
+    /// The settings of a route-based IKEv2 tunnel.
+    #[non_exhaustive]
+    pub struct Ipsec(block);
 
-/// Whether a WireGuard peer may connect.
-pub static WIREGUARD_PEER_ENABLED: Leaf = Leaf::new_affecting_sessions(
-    "enabled",
-    Kind::Flag,
-    "Whether the peer may connect. Traffic for a disabled peer is dropped.",
-)
-.default("true");
+    /// Makes this a route-based IKEv2 tunnel to one peer.
+    IPSEC = container("ipsec") {
+        /// The peer's public address. One tunnel per uplink may omit it, and then waits for a peer with its remote-id.
+        REMOTE_ADDRESS = leaf("remote-address", Kind::AddressOrHostName).disturbs(Interface)
+            => remote_address: Option<TunnelHost>;
+        /// The only router address that the tunnel uses; by default that of the uplink in use.
+        LOCAL_ADDRESS = leaf("local-address", Kind::Address).disturbs(Interface) => local_address: Option<IpAddr>;
+        /// The router's identity: an address, host name, mail address or distinguished name. By default its
+        /// certificate's subject, or its address.
+        LOCAL_ID = leaf("local-id", Kind::Text).disturbs(Interface) => local_id: Option<String>;
+        /// The identity that the peer must prove; by default remote-address.
+        REMOTE_ID = leaf("remote-id", Kind::Text).disturbs(Interface) => remote_id: Option<String>;
+        /// The secret that both ends have, in place of certificates.
+        IPSEC_PRE_SHARED_KEY = leaf("pre-shared-key", Kind::Credential).disturbs(Interface);
+        /// The X.509 certificate of both nodes.
+        CERTIFICATE = leaf("certificate", Kind::Certificate).disturbs(Interface);
+        /// The unencrypted private key of the certificate.
+        CERTIFICATE_KEY = leaf("private-key", Kind::CertificateKey).disturbs(Interface);
+        /// A root or intermediate authority that may sign the peer's certificate.
+        CA_CERTIFICATE = leaf("ca-certificate", Kind::Certificate).repeatable().disturbs(Interface);
+        /// Algorithms of the IKE SA, in order of preference, such as aes256-sha256-modp2048.
+        IKE_PROPOSAL = leaf("ike-proposal", Kind::Proposal).repeatable().disturbs(Interface)
+            => ike_proposals: Vec<String>;
+        /// Algorithms of ESP, in order of preference, such as aes256gcm16-ecp256. A key exchange group turns on perfect
+        /// forward secrecy.
+        ESP_PROPOSAL = leaf("esp-proposal", Kind::Proposal).repeatable().disturbs(Interface)
+            => esp_proposals: Vec<String>;
+        /// Time after which the IKE SA is rekeyed.
+        IKE_LIFETIME = number("ike-lifetime", 10, 604_800).default("14400").unit("s").disturbs(Interface)
+            => ike_lifetime: Duration;
+        /// Time after which the traffic keys are replaced.
+        ESP_LIFETIME = number("esp-lifetime", 10, 604_800).default("3600").unit("s").disturbs(Interface)
+            => esp_lifetime: Duration;
+        /// Silence after which the router checks that the peer is alive.
+        DPD_INTERVAL = number("dpd-interval", 1, 3_600).default("10").unit("s").disturbs(Interface)
+            => dpd_interval: Duration;
+        /// Whether ESP travels in UDP even without a NAT, for paths that drop IP protocol 50.
+        FORCE_UDP_ENCAPSULATION = flag("force-udp-encapsulation").default("false").disturbs(Interface)
+            => forces_udp_encapsulation: bool;
+    }
 
-/// A WireGuard peer's public key.
-pub static WIREGUARD_PUBLIC_KEY: Leaf =
-    Leaf::new_affecting_sessions("public-key", Kind::PublicKey, "The peer's public key.")
-        .required();
+    derived {
+        /// How both ends prove their identities.
+        authentication: IpsecAuthentication = match block.find(&IPSEC_PRE_SHARED_KEY)? {
+            Some(secret) => IpsecAuthentication::PreSharedKey(secret),
+            None => IpsecAuthentication::Certificates {
+                certificate: block.get(&CERTIFICATE)?,
+                private_key: block.get(&CERTIFICATE_KEY)?,
+                authorities: block.get_all(&CA_CERTIFICATE)?,
+            },
+        };
+    }
+}
 
-/// A WireGuard peer's additional symmetric key.
-pub static WIREGUARD_PRE_SHARED_KEY: Leaf = Leaf::new_affecting_sessions(
-    "pre-shared-key",
-    Kind::PrivateKey,
-    "An additional key that both ends have, such as the output of: wg genpsk.",
-);
+impl Value for TunnelHost {
+    fn read(text: &str) -> Option<Self> {
+        Some(
+            text.parse()
+                .map_or_else(|_| Self::Name(canonical_name(text)), Self::Address),
+        )
+    }
+}
 
-/// The addresses behind a WireGuard peer.
-pub static ALLOWED_IP: Leaf = Leaf::new_affecting_sessions(
-    "allowed-ip",
-    Kind::Prefix,
-    "Addresses that the peer may send from, and whose packets it receives.",
-)
-.with_at_least_one_value();
-
-/// The networks to which a WireGuard peer is confined.
-pub static ALLOWED_NETWORK: Leaf = Leaf::new_affecting_sessions(
-    "allowed-network",
-    Kind::Prefix,
-    "A network that the peer may reach. With this or allowed-uplink, no firewall rule or service lets it reach anything else.",
-)
-.with_multiple_values()
-.min_cluster_version(ClusterVersion::V18);
-
-/// The interfaces through which a confined WireGuard peer may reach any address.
-pub static ALLOWED_UPLINK: Leaf = Leaf::new_affecting_sessions(
-    "allowed-uplink",
-    Kind::Reference("network-interface"),
-    "An interface through which the peer may reach any address, besides its allowed-network.",
-)
-.with_multiple_values()
-.min_cluster_version(ClusterVersion::V18);
-
-/// Where the router contacts a WireGuard peer.
-pub static ENDPOINT: Leaf = Leaf::new_affecting_sessions(
-    "endpoint",
-    Kind::AddressOrHostName,
-    "Where the router contacts the peer. Without it, the peer must connect first, and its absence is no fault.",
-);
-
-/// The UDP port of a WireGuard peer.
-pub static ENDPOINT_PORT: Leaf =
-    Leaf::new_affecting_sessions("endpoint-port", PORT, "The UDP port of the endpoint.")
-        .default("51820");
-
-/// The keepalive interval of a WireGuard peer.
-pub static PERSISTENT_KEEPALIVE: Leaf = Leaf::new(
-    "persistent-keepalive",
-    Kind::number(0, 65_535),
-    "Time between keepalive packets, or 0 for none; by default 25 with an endpoint, and 0 without.",
-)
-.unit("s");
-
-/// A remote site or user of a WireGuard tunnel.
-pub static WIREGUARD_PEER: Branch = Branch::list(
-    "peer",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&WIREGUARD_PEER_ENABLED),
-        Item::Leaf(&WIREGUARD_PUBLIC_KEY),
-        Item::Leaf(&WIREGUARD_PRE_SHARED_KEY),
-        Item::Leaf(&ALLOWED_IP),
-        Item::Leaf(&ALLOWED_NETWORK),
-        Item::Leaf(&ALLOWED_UPLINK),
-        Item::Leaf(&ENDPOINT),
-        Item::Leaf(&ENDPOINT_PORT),
-        Item::Leaf(&PERSISTENT_KEEPALIVE),
-    ],
-    "A remote site or user; at most 2000 in all tunnels.",
-);
-
-/// The settings of a WireGuard tunnel.
-pub static WIREGUARD: Branch = Branch::container(
-    "wireguard",
-    &[
-        Item::Leaf(&WIREGUARD_PRIVATE_KEY),
-        Item::Leaf(&LISTEN_PORT),
-        Item::Leaf(&PUBLIC_ADDRESS),
-        Item::Leaf(&ROUTE_ALLOWED_IPS),
-        Item::Branch(&WIREGUARD_PEER),
-    ],
-    "Makes this a WireGuard tunnel.",
-);
-
-/// The address of an IPsec peer.
-pub static REMOTE_ADDRESS: Leaf = Leaf::new_affecting_interface(
-    "remote-address",
-    Kind::AddressOrHostName,
-    "The peer's public address. One tunnel per uplink may omit it, and then waits for a peer with its remote-id.",
-);
-
-/// The router's address for an IPsec tunnel.
-pub static LOCAL_ADDRESS: Leaf = Leaf::new_affecting_interface(
-    "local-address",
-    Kind::Address,
-    "The only router address that the tunnel uses; by default that of the uplink in use.",
-);
-
-/// The router's IKE identity.
-pub static LOCAL_ID: Leaf = Leaf::new_affecting_interface(
-    "local-id",
-    Kind::Text,
-    "The router's identity: an address, host name, mail address or distinguished name. By default its certificate's subject, or its address.",
-);
-
-/// The peer's IKE identity.
-pub static REMOTE_ID: Leaf = Leaf::new_affecting_interface(
-    "remote-id",
-    Kind::Text,
-    "The identity that the peer must prove; by default remote-address.",
-);
-
-/// The secret of an IPsec tunnel.
-pub static IPSEC_PRE_SHARED_KEY: Leaf = Leaf::new_affecting_interface(
-    "pre-shared-key",
-    Kind::Credential,
-    "The secret that both ends have, in place of certificates.",
-);
-
-/// The router's certificate for an IPsec tunnel.
-pub static CERTIFICATE: Leaf = Leaf::new_affecting_interface(
-    "certificate",
-    Kind::Certificate,
-    "The X.509 certificate of both nodes.",
-);
-
-/// The private key of [`CERTIFICATE`].
-pub static CERTIFICATE_KEY: Leaf = Leaf::new_affecting_interface(
-    "private-key",
-    Kind::CertificateKey,
-    "The unencrypted private key of the certificate.",
-);
-
-/// The authorities that may sign an IPsec peer's certificate.
-pub static CA_CERTIFICATE: Leaf = Leaf::new_affecting_interface(
-    "ca-certificate",
-    Kind::Certificate,
-    "A root or intermediate authority that may sign the peer's certificate.",
-)
-.with_multiple_values();
-
-/// The algorithms of the IKE SA.
-pub static IKE_PROPOSAL: Leaf = Leaf::new_affecting_interface(
-    "ike-proposal",
-    Kind::Proposal,
-    "Algorithms of the IKE SA, in order of preference, such as aes256-sha256-modp2048.",
-)
-.with_multiple_values();
-
-/// The algorithms of the child SAs.
-pub static ESP_PROPOSAL: Leaf = Leaf::new_affecting_interface(
-    "esp-proposal",
-    Kind::Proposal,
-    "Algorithms of ESP, in order of preference, such as aes256gcm16-ecp256. A key exchange group turns on perfect forward secrecy.",
-)
-.with_multiple_values();
-
-/// The rekeying interval of the IKE SA.
-pub static IKE_LIFETIME: Leaf = Leaf::new_affecting_interface(
-    "ike-lifetime",
-    Kind::number(10, 604_800),
-    "Time after which the IKE SA is rekeyed.",
-)
-.default_with_unit("14400", "s");
-
-/// The rekeying interval of the child SAs.
-pub static ESP_LIFETIME: Leaf = Leaf::new_affecting_interface(
-    "esp-lifetime",
-    Kind::number(10, 604_800),
-    "Time after which the traffic keys are replaced.",
-)
-.default_with_unit("3600", "s");
-
-/// The interval of dead peer detection.
-pub static DPD_INTERVAL: Leaf = Leaf::new_affecting_interface(
-    "dpd-interval",
-    Kind::number(1, 3_600),
-    "Silence after which the router checks that the peer is alive.",
-)
-.default_with_unit("10", "s");
-
-/// Whether ESP always travels in UDP.
-pub static FORCE_UDP_ENCAPSULATION: Leaf = Leaf::new_affecting_interface(
-    "force-udp-encapsulation",
-    Kind::Flag,
-    "Whether ESP travels in UDP even without a NAT, for paths that drop IP protocol 50.",
-)
-.default("false");
-
-/// The settings of an IPsec tunnel.
-pub static IPSEC: Branch = Branch::container(
-    "ipsec",
-    &[
-        Item::Leaf(&REMOTE_ADDRESS),
-        Item::Leaf(&LOCAL_ADDRESS),
-        Item::Leaf(&LOCAL_ID),
-        Item::Leaf(&REMOTE_ID),
-        Item::Leaf(&IPSEC_PRE_SHARED_KEY),
-        Item::Leaf(&CERTIFICATE),
-        Item::Leaf(&CERTIFICATE_KEY),
-        Item::Leaf(&CA_CERTIFICATE),
-        Item::Leaf(&IKE_PROPOSAL),
-        Item::Leaf(&ESP_PROPOSAL),
-        Item::Leaf(&IKE_LIFETIME),
-        Item::Leaf(&ESP_LIFETIME),
-        Item::Leaf(&DPD_INTERVAL),
-        Item::Leaf(&FORCE_UDP_ENCAPSULATION),
-    ],
-    "Makes this a route-based IKEv2 tunnel to one peer.",
-);
-
-/// A VPN tunnel, which is an interface of both nodes.
-pub static TUNNEL: Branch = Branch::list(
-    "tunnel",
-    &[&NAME],
-    &[
-        Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TUNNEL_ENABLED),
-        Item::Leaf(&TUNNEL_GLOBAL_ID),
-        Item::Leaf(&INTERFACE_TENANT),
-        Item::Leaf(&TUNNEL_MTU),
-        Item::Leaf(&TUNNEL_ENFORCED_MSS),
-        Item::Leaf(&SOURCE_NAT),
-        Item::Leaf(&super::dhcp::DNS_FORWARDER),
-        Item::Leaf(&TUNNEL_UPLINK),
-        Item::Leaf(&REMOTE_NETWORK),
-        Item::Branch(&TUNNEL_ADDRESS),
-        Item::Branch(&super::nat::BIDIRECTIONAL_NAT),
-        Item::Branch(&super::host_service::HOST_SERVICE),
-        Item::Branch(&WIREGUARD),
-        Item::Branch(&IPSEC),
-    ],
-    "A VPN that follows the active node; at most 64. Other settings name it like a network-interface.",
-);
+impl Value for Der {
+    fn read(text: &str) -> Option<Self> {
+        super::kind::tunnel::decode_pem(text).map(Self)
+    }
+}

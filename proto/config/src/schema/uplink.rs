@@ -1,133 +1,100 @@
-//! Schema of the PPPoE client and the IPv6 client of an uplink.
+//! The PPPoE client and the IPv6 client of an uplink.
 
-use super::{Branch, Item, Kind, Leaf};
-use crate::keyword::keywords;
-use crate::valid::Ipv6AddressMode;
+use core::ops::RangeInclusive;
+use core::time::Duration;
 
-/// The name that the PPPoE client authenticates with.
-pub static PPPOE_USER_NAME: Leaf = Leaf::new_affecting_interface(
-    "user-name",
-    Kind::Text,
-    "The user name from the provider; any text if the provider checks none.",
-)
-.required();
+use super::ChangeImpact::Interface;
+use super::Kind;
+use super::declare::{choice, flag, leaf, number};
+use super::dhcp::parse_hex_bytes;
+use crate::candidate::Block;
+use crate::valid::Secret;
 
-/// The password of the PPPoE client.
-pub static PPPOE_PASSWORD: Leaf = Leaf::new_affecting_interface(
-    "password",
-    Kind::Credential,
-    "The password from the provider.",
-);
+section! {
+    /// The settings of the PPPoE client on one interface.
+    #[non_exhaustive]
+    pub struct Pppoe(block, mtu: u16);
 
-/// The authentication protocols that the PPPoE client accepts.
-pub static PPPOE_AUTHENTICATION: Leaf = Leaf::new_affecting_interface(
-    "authentication-protocol",
-    Kind::Choice(|| vec!["any", "pap", "chap"]),
-    "The protocol that the provider may ask for. PAP sends the password in the clear.",
-)
-.default("any");
+    /// Makes the interface a PPPoE client (RFC 2516). Its mtu then defaults to 1492, and its enforced-mss to automatic.
+    PPPOE = container("pppoe") {
+        /// The user name from the provider; any text if the provider checks none.
+        PPPOE_USER_NAME = leaf("user-name", Kind::Text).required().disturbs(Interface) => user_name: String;
+        /// The password from the provider.
+        PPPOE_PASSWORD = leaf("password", Kind::Credential).disturbs(Interface) => password: Option<Secret>;
+        /// The protocol that the provider may ask for. PAP sends the password in the clear.
+        PPPOE_AUTHENTICATION = leaf("authentication-protocol", Kind::Choice(|| vec!["any", "pap", "chap"]))
+            .default("any").disturbs(Interface);
+        /// The service to request; by default any.
+        PPPOE_SERVICE_NAME = leaf("service-name", Kind::Text).disturbs(Interface);
+        /// The name of the access concentrator to use; by default the first that answers.
+        PPPOE_ACCESS_CONCENTRATOR = leaf("access-concentrator", Kind::Text).disturbs(Interface)
+            => access_concentrator: Option<String>;
+        /// Time between two LCP echo requests.
+        PPPOE_ECHO_INTERVAL = number("echo-interval", 1, 300).default("1").unit("s") => echo_interval: Duration;
+        /// Unanswered echo requests in a row after which the client dials again.
+        PPPOE_ECHO_FAILURES = number("echo-failures", 2, 100).default("7") => echo_failures: u8;
+    }
 
-/// The service that the PPPoE client requests.
-pub static PPPOE_SERVICE_NAME: Leaf = Leaf::new_affecting_interface(
-    "service-name",
-    Kind::Text,
-    "The service to request; by default any.",
-);
+    derived {
+        /// Whether the client authenticates with PAP if the provider asks for it.
+        allows_pap: bool = block.get::<String>(&PPPOE_AUTHENTICATION)? != "chap";
+        /// Whether the client authenticates with CHAP if the provider asks for it.
+        allows_chap: bool = block.get::<String>(&PPPOE_AUTHENTICATION)? != "pap";
+        /// The service that the client requests; empty for any.
+        service_name: String = block.find(&PPPOE_SERVICE_NAME)?.unwrap_or_default();
+        /// The configured MTU. The interface's own is lower during a session in which the provider allows less.
+        requested_mtu: u16 = mtu;
+    }
+}
 
-/// The only access concentrator that the PPPoE client accepts.
-pub static PPPOE_ACCESS_CONCENTRATOR: Leaf = Leaf::new_affecting_interface(
-    "access-concentrator",
-    Kind::Text,
-    "The name of the access concentrator to use; by default the first that answers.",
-);
+section! {
+    /// The settings of an interface that learns its IPv6 router, address and prefix from the provider.
+    #[non_exhaustive]
+    pub struct Ipv6Client(block);
 
-/// The time between two LCP echo requests.
-pub static PPPOE_ECHO_INTERVAL: Leaf = Leaf::new(
-    "echo-interval",
-    Kind::number(1, 300),
-    "Time between two LCP echo requests.",
-)
-.default_with_unit("1", "s");
+    /// Makes the interface an IPv6 uplink that uses router advertisements and DHCPv6 (RFC 7084).
+    IPV6_CLIENT = container("ipv6-client") {
+        /// Whether the interface learns its IPv6 router, address and prefix from the provider.
+        IPV6_CLIENT_ENABLED = flag("enabled").default("true").disturbs(Interface);
+        /// How the interface gets its address; automatic follows the advertisements. Without one, it takes an address
+        /// from the delegated prefix.
+        IPV6_ADDRESS_MODE = choice::<Ipv6AddressMode>("address-mode").default("automatic").disturbs(Interface)
+            => address_mode: Ipv6AddressMode;
+        /// Whether the client requests a prefix for the LANs.
+        PREFIX_DELEGATION = flag("prefix-delegation").default("true").disturbs(Interface) => requests_prefix: bool;
+        /// The prefix length to ask for; by default the provider chooses.
+        PREFIX_LENGTH_HINT = number("prefix-length-hint", 32, 64).unit("bits").disturbs(Interface)
+            => prefix_length_hint: Option<u8>;
+        /// The DHCP unique identifier, as hexadecimal bytes with colons; by default one that is unique to the cluster.
+        DUID = leaf("duid", Kind::Text).disturbs(Interface);
+        /// The identity association identifier; by default the interface's global-id.
+        IAID = number("iaid", 0, 4_294_967_295).disturbs(Interface) => iaid: Option<u32>;
+    }
 
-/// The number of unanswered LCP echo requests that ends a session.
-pub static PPPOE_ECHO_FAILURES: Leaf = Leaf::new(
-    "echo-failures",
-    Kind::number(2, 100),
-    "Unanswered echo requests in a row after which the client dials again.",
-)
-.default("7");
+    derived {
+        /// The configured DHCP unique identifier (RFC 8415 §11).
+        duid: Option<Vec<u8>> = configured_duid(block);
+    }
+}
 
-/// The `pppoe` container of a network-interface.
-pub static PPPOE: Branch = Branch::container(
-    "pppoe",
-    &[
-        Item::Leaf(&PPPOE_USER_NAME),
-        Item::Leaf(&PPPOE_PASSWORD),
-        Item::Leaf(&PPPOE_AUTHENTICATION),
-        Item::Leaf(&PPPOE_SERVICE_NAME),
-        Item::Leaf(&PPPOE_ACCESS_CONCENTRATOR),
-        Item::Leaf(&PPPOE_ECHO_INTERVAL),
-        Item::Leaf(&PPPOE_ECHO_FAILURES),
-    ],
-    "Makes the interface a PPPoE client (RFC 2516). Its mtu then defaults to 1492, and its enforced-mss to automatic.",
-);
+keywords! {
+    /// How an IPv6 uplink gets its own global address.
+    pub enum Ipv6AddressMode {
+        /// By SLAAC from an advertised prefix, and by DHCP if the advertisement has the M flag.
+        Automatic = "automatic",
+        /// Only by SLAAC (RFC 4862).
+        Slaac = "slaac",
+        /// Only by DHCP, whatever the advertisement's flags.
+        Dhcp = "dhcp",
+        /// The interface asks for no address, and takes one from the delegated prefix.
+        None = "none",
+    }
+}
 
-/// Whether the IPv6 client runs.
-pub static IPV6_CLIENT_ENABLED: Leaf = Leaf::new_affecting_interface(
-    "enabled",
-    Kind::Flag,
-    "Whether the interface learns its IPv6 router, address and prefix from the provider.",
-)
-.default("true");
+/// A DUID has a two-byte type and 1 to 128 further bytes (RFC 8415 §11.1).
+const DUID_BYTES: RangeInclusive<usize> = 3..=130;
 
-/// How an IPv6 uplink gets its own global address.
-pub static IPV6_ADDRESS_MODE: Leaf = Leaf::new_affecting_interface(
-    "address-mode",
-    Kind::Choice(keywords::<Ipv6AddressMode>),
-    "How the interface gets its address; automatic follows the advertisements. Without one, it takes an address from the delegated prefix.",
-)
-.default("automatic");
-
-/// Whether the IPv6 client requests a delegated prefix.
-pub static PREFIX_DELEGATION: Leaf = Leaf::new_affecting_interface(
-    "prefix-delegation",
-    Kind::Flag,
-    "Whether the client requests a prefix for the LANs.",
-)
-.default("true");
-
-/// The prefix length that the IPv6 client suggests.
-pub static PREFIX_LENGTH_HINT: Leaf = Leaf::new_affecting_interface(
-    "prefix-length-hint",
-    Kind::number(32, 64),
-    "The prefix length to ask for; by default the provider chooses.",
-)
-.unit("bits");
-
-/// The DHCP unique identifier of the IPv6 client.
-pub static DUID: Leaf = Leaf::new_affecting_interface(
-    "duid",
-    Kind::Text,
-    "The DHCP unique identifier, as hexadecimal bytes with colons; by default one that is unique to the cluster.",
-);
-
-/// The identifier of the IPv6 client's identity associations.
-pub static IAID: Leaf = Leaf::new_affecting_interface(
-    "iaid",
-    Kind::number(0, 4_294_967_295),
-    "The identity association identifier; by default the interface's global-id.",
-);
-
-/// The `ipv6-client` container of a network-interface.
-pub static IPV6_CLIENT: Branch = Branch::container(
-    "ipv6-client",
-    &[
-        Item::Leaf(&IPV6_CLIENT_ENABLED),
-        Item::Leaf(&IPV6_ADDRESS_MODE),
-        Item::Leaf(&PREFIX_DELEGATION),
-        Item::Leaf(&PREFIX_LENGTH_HINT),
-        Item::Leaf(&DUID),
-        Item::Leaf(&IAID),
-    ],
-    "Makes the interface an IPv6 uplink that uses router advertisements and DHCPv6 (RFC 7084).",
-);
+pub(crate) fn configured_duid(client: &Block) -> Option<Vec<u8>> {
+    let bytes = parse_hex_bytes(client.value_texts(&DUID).next()?)?;
+    DUID_BYTES.contains(&bytes.len()).then_some(bytes)
+}

@@ -9,25 +9,11 @@ use types::{InterfaceAddress, Name};
 
 use super::lease::LEASED_ROUTE_DISTANCE;
 use super::subnet_reference::host_in;
-use super::{Address, NetworkInterface, Node, Router, StaticRoute, StaticRouteTarget, Valid};
+use super::{
+    Address, DelegatedSubnet, NetworkInterface, Node, Router, StaticRoute, StaticRouteTarget, Valid,
+};
 
 const SUBNET_LENGTH: u8 = 64;
-
-/// A /64 that an interface takes from the delegated prefix of an uplink.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct DelegatedSubnet {
-    /// The name of the uplink, on the same node.
-    pub uplink: Name,
-    /// The number of the /64 within the prefix.
-    pub subnet_id: u16,
-    /// Whether the subnet is used only for prefix translation, so that nothing on the link has an address in it.
-    pub is_translate_only: bool,
-    /// The current subnet; `None` without a prefix, or with a `fault`.
-    pub subnet: Option<Ipv6Net>,
-    /// Why the uplink's prefix has no subnet for the interface.
-    pub fault: Option<SubnetFault>,
-}
 
 /// Why an interface gets no subnet from a delegated prefix.
 #[derive(Clone, Debug, Eq, PartialEq)]

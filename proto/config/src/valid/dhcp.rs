@@ -1,11 +1,10 @@
-//! Validated DHCP settings.
+//! The DHCP role of an interface, and lookups in a server's pools.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
 
-use ipnet::Ipv4Net;
 use types::{MacAddr, Name};
+
+use super::{DhcpOptions, DhcpPool, DhcpServer};
 
 /// The DHCP role of a network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -40,46 +39,6 @@ pub struct DhcpRelay {
     pub servers: Vec<Ipv4Addr>,
 }
 
-/// The settings of the DHCP server for one subnet.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct DhcpServer {
-    /// The server's address, which is its DHCP server identifier, with the subnet's prefix length.
-    pub address: Ipv4Net,
-    /// The DHCP lease time in seconds.
-    pub lease_seconds: u32,
-    /// The maximum number of dynamic leases for one Ethernet source address. With `None`, an address may hold no more
-    /// leases than remain free.
-    pub max_leases_per_host: Option<u32>,
-    /// The server name in the `sname` field of DHCP replies.
-    pub name: Option<Name>,
-    /// The DHCP options for all clients of the subnet.
-    pub options: DhcpOptions,
-    /// The address pools, which are disjoint and exclude the router's addresses.
-    pub pools: Vec<DhcpPool>,
-    /// Static assignments, inside or outside the pools.
-    pub static_assignments: BTreeMap<Ipv4Addr, DhcpAssignment>,
-}
-
-/// A range of addresses that the DHCP server leases dynamically.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct DhcpPool {
-    /// The pool's first and last address.
-    pub range: RangeInclusive<Ipv4Addr>,
-    /// The pool's DHCP options, which override the server's.
-    pub options: DhcpOptions,
-}
-
-/// A static DHCP assignment: an address that is reserved for one host.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct DhcpAssignment {
-    /// The MAC address or client identifier of the host that gets the address.
-    pub host: DhcpClientIdentity,
-    /// The host's name, which replaces the one that it sends.
-    pub host_name: Option<Name>,
-    /// Options that override the server's, including those of an enclosing pool.
-    pub options: DhcpOptions,
-}
-
 /// How a static DHCP assignment identifies its host.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DhcpClientIdentity {
@@ -87,46 +46,6 @@ pub enum DhcpClientIdentity {
     Mac(MacAddr),
     /// The host is identified by its client identifier (option 61).
     Identifier(Vec<u8>),
-}
-
-/// The firmware or boot loader of a client that boots from the network.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum BootClientType {
-    /// PXE on a PC BIOS.
-    Bios,
-    /// PXE on 32-bit x86 UEFI.
-    UefiX86,
-    /// PXE on x86-64 UEFI.
-    UefiX64,
-    /// PXE on 64-bit ARM UEFI.
-    UefiArm64,
-    /// HTTP boot on x86-64 UEFI.
-    UefiX64Http,
-    /// HTTP boot on 64-bit ARM UEFI.
-    UefiArm64Http,
-    /// The boot loader with the user class `iPXE`, on any firmware.
-    Ipxe,
-}
-
-/// The DHCP options that the server sends to clients.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct DhcpOptions {
-    /// The options that list addresses, such as routers and DNS servers, by option code.
-    pub address_list_options: BTreeMap<u8, Vec<Ipv4Addr>>,
-    /// The domain name (option 15).
-    pub domain_name: Option<Name>,
-    /// The interface MTU (option 26).
-    pub mtu: Option<u16>,
-    /// The boot server (`siaddr`).
-    pub next_server: Option<Ipv4Addr>,
-    /// The boot file of the clients without an entry in `boot_file_by_client_type`.
-    pub boot_file: Option<String>,
-    /// The boot file for each type of client.
-    pub boot_file_by_client_type: BTreeMap<BootClientType, String>,
-    /// The classless static routes (option 121): the gateway for each prefix.
-    pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
-    /// The encoded values of custom DHCP options, by option code.
-    pub custom_by_code: BTreeMap<u8, Vec<u8>>,
 }
 
 impl DhcpOptions {

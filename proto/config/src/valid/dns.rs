@@ -1,19 +1,8 @@
 //! The DNS forwarder's domains and static records. Names are in lower case, without a trailing dot.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The DNS forwarder's exceptions to querying the upstream resolvers: domains with their own servers or with local
-/// answers only, and static records.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct DnsOverrides {
-    /// The destination of the queries for each domain and its subdomains.
-    pub domains: BTreeMap<String, DnsDomain>,
-    /// The static records of each name.
-    pub records: BTreeMap<String, Vec<DnsRecord>>,
-    /// The names that have the addresses of a host in an interface's subnets. `records` has the current ones.
-    pub subnet_hosts: Vec<(String, super::SubnetReference)>,
-}
+use super::DnsOverrides;
 
 impl DnsOverrides {
     /// The longest configured domain that is `name` or contains it.

@@ -1,131 +1,12 @@
-//! Validated firewall rules, assertions and sets.
+//! The values of firewall conditions and sets.
 
 use core::fmt;
-use core::time::Duration;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use types::{MacAddr, Name, Protocol};
+use types::{Name, Protocol};
 
-use super::PortRange;
-
-/// The firewall's ordered rules and assertions, with the address-sets and port-sets that they refer to.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Firewall {
-    /// The enabled rules, in ascending order of their numbers.
-    pub rules: Vec<FirewallRule>,
-    /// The assertions about allowed flows, which every commit must satisfy.
-    pub assertions: Vec<ReachabilityAssertion>,
-    /// Named sets of addresses. Their references have no cycle.
-    pub address_sets: Vec<AddressSet>,
-    /// Named sets of ports. Their references have no cycle.
-    pub port_sets: Vec<PortSet>,
-    /// The named hosts. No address-set has one of their names.
-    pub hosts: Vec<Host>,
-}
-
-/// A machine that conditions name by its MAC addresses.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Host {
-    /// The host's name.
-    pub name: Name,
-    /// The host's MAC addresses; at least one.
-    pub macs: Vec<MacAddr>,
-    /// The address that the DHCP server reserves for the first of `macs`.
-    pub reservation: Option<IpAddr>,
-}
-
-/// A numbered firewall rule, with its conditions and action.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct FirewallRule {
-    /// The rule's number; rules with lower numbers are evaluated first.
-    pub number: u32,
-    /// The operator's comment.
-    pub description: Option<String>,
-    /// The conditions that a flow must meet to match the rule.
-    pub conditions: FlowConditions,
-    /// The action for flows that match the rule.
-    pub action: RuleAction,
-    /// Whether each flow that matches the rule is logged.
-    pub log: bool,
-    /// The limit on new sessions per second. A rule with a limit admits nothing itself.
-    pub max_new_sessions_per_second: Option<u32>,
-    /// Whether `max_new_sessions_per_second` applies to the whole rule or to each source.
-    pub rate_limit_scope: RateLimitScope,
-    /// The priority and DSCP of the sessions that the rule allows.
-    pub marking: types::shaping::Marking,
-}
-
-/// The action that a firewall rule takes on a matching flow.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RuleAction {
-    /// Allows the flow, unless a denial holds that the rule does not name.
-    Allow,
-    /// Drops the flow's packets silently.
-    Drop,
-    /// Drops the flow's packets, and sends a TCP reset or an ICMP error.
-    Reject,
-}
-
-/// Whether a firewall rule's rate limit applies to the whole rule or to each source.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RateLimitScope {
-    /// One rate limit applies to all sources together.
-    Rule,
-    /// The rate limit applies separately to each IPv4 source address or IPv6 /64.
-    Source,
-}
-
-/// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct ReachabilityAssertion {
-    /// The assertion's name.
-    pub name: Name,
-    /// The operator's comment.
-    pub description: Option<String>,
-    /// The conditions that select the flows to which the assertion applies.
-    pub conditions: FlowConditions,
-    /// Whether none or all of the selected flows must be allowed.
-    pub expectation: AssertionExpectation,
-}
-
-/// Whether a firewall assertion requires that none or all of its flows are allowed.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum AssertionExpectation {
-    /// None of the assertion's flows may be allowed.
-    Never,
-    /// All of the assertion's flows must be allowed.
-    Always,
-}
-
-/// The conditions of a firewall rule or assertion. A flow matches a list if it matches none of the negated terms, and
-/// one of the plain terms if there are any. It must match every list.
-#[derive(Clone, Debug, Default, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct FlowConditions {
-    /// The tenants to match, each including its children.
-    pub tenants: Vec<Negatable<Name>>,
-    /// The ingress network-interfaces to match.
-    pub ingress_interfaces: Vec<Negatable<Name>>,
-    /// The egress network-interfaces to match.
-    pub egress_interfaces: Vec<Negatable<Name>>,
-    /// Source addresses, before source NAT.
-    pub sources: Vec<Negatable<AddressMatch>>,
-    /// Destination addresses, after destination NAT.
-    pub destinations: Vec<Negatable<AddressMatch>>,
-    /// The IP protocols to match.
-    pub protocols: Vec<Negatable<IpProtocol>>,
-    /// Source ports. If there are any, only TCP and UDP match.
-    pub source_ports: Vec<Negatable<PortMatch>>,
-    /// Destination ports, after destination NAT. If there are any, only TCP and UDP match.
-    pub destination_ports: Vec<Negatable<PortMatch>>,
-    /// ICMP types. If there are any, only ICMP and ICMPv6 match.
-    pub icmp_types: Vec<Negatable<IcmpType>>,
-}
+use super::{AddressSet, PortRange};
 
 /// One value of a firewall condition, which may be negated.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -176,32 +57,6 @@ pub struct IcmpType {
     pub v4: Option<u8>,
     /// The ICMPv6 type, if there is one.
     pub v6: Option<u8>,
-}
-
-/// A named set of addresses.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct AddressSet {
-    /// The set's name.
-    pub name: Name,
-    /// The address-set's members that are listed in the configuration.
-    pub addresses: Vec<AddressMatch>,
-    /// DNS names whose addresses are members, in lower case and without a trailing dot.
-    pub host_names: Vec<String>,
-    /// The URL of an address list with further members.
-    pub url: Option<String>,
-    /// The time between two downloads of `url`.
-    pub refresh_interval: Duration,
-}
-
-/// A named set of ports.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct PortSet {
-    /// The set's name.
-    pub name: Name,
-    /// The set's ports, port ranges and nested port-sets.
-    pub ports: Vec<PortMatch>,
 }
 
 impl AddressSet {

@@ -1,26 +1,8 @@
-//! Validated public keys and permissions of peer routers.
+//! Decides how peer routers authenticate.
 
-use ipnet::IpNet;
 use types::Name;
 
 use super::{Authority, Router};
-use crate::key_pair::PublicKey;
-
-/// How a peer router authenticates, and what its sessions may claim.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Peer {
-    /// The peer's peering name.
-    pub name: Name,
-    /// The keys with which it may authenticate; empty if it uses a shared key.
-    pub public_keys: Vec<PublicKey>,
-    /// The Unix time in seconds after which its first handshake is refused; `None` once it has made one.
-    pub invitation_expires_unix_s: Option<u64>,
-    /// The tenants that its sessions may have; empty for any.
-    pub tenants: Vec<Name>,
-    /// The prefixes behind it; empty for any address.
-    pub prefixes: Vec<IpNet>,
-}
 
 impl Router {
     /// Whether the peer `name` authenticates with a key pair, and so never with a shared key.

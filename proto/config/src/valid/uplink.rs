@@ -1,70 +1,16 @@
-//! The settings of PPPoE and IPv6 uplinks, and what their providers have assigned.
+//! What providers have assigned to the uplinks of a router.
 
-use core::time::Duration;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::Ipv6Net;
 use types::{Giid, MacAddr};
 
-use super::{DhcpRole, LeasedAddress, NetworkInterface, Router, Secret, Valid};
+use super::{DhcpRole, LeasedAddress, NetworkInterface, Router, Valid};
 
 /// The gateway of a PPPoE session whose provider names no usable address of its own: the dummy address of RFC 7600.
 /// Every packet goes to the access concentrator, so the address only identifies the next hop.
 const UNNUMBERED_PPP_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
-
-/// The settings of the PPPoE client on one interface.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Pppoe {
-    /// The name that the client authenticates with.
-    pub user_name: String,
-    /// The password for PAP and CHAP.
-    pub password: Option<Secret>,
-    /// Whether the client authenticates with PAP if the provider asks for it.
-    pub allows_pap: bool,
-    /// Whether the client authenticates with CHAP if the provider asks for it.
-    pub allows_chap: bool,
-    /// The service that the client requests; empty for any.
-    pub service_name: String,
-    /// The name of the only access concentrator whose offer the client accepts.
-    pub access_concentrator: Option<String>,
-    /// The time between two LCP echo requests.
-    pub echo_interval: Duration,
-    /// The number of unanswered echo requests in a row that ends the session.
-    pub echo_failures: u8,
-    /// The configured MTU. The interface's own is lower during a session in which the provider allows less.
-    pub requested_mtu: u16,
-}
-
-/// The settings of an interface that learns its IPv6 router, address and prefix from the provider.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct Ipv6Client {
-    /// How the interface gets its own global address.
-    pub address_mode: Ipv6AddressMode,
-    /// Whether the client requests a delegated prefix.
-    pub requests_prefix: bool,
-    /// The prefix length that the client suggests to the server.
-    pub prefix_length_hint: Option<u8>,
-    /// The configured DHCP unique identifier (RFC 8415 §11).
-    pub duid: Option<Vec<u8>>,
-    /// The configured identifier of the identity associations (RFC 8415 §12).
-    pub iaid: Option<u32>,
-}
-
-/// How an IPv6 uplink gets its own global address.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Ipv6AddressMode {
-    /// By SLAAC from an advertised prefix, and by DHCP if the advertisement has the M flag.
-    Automatic,
-    /// Only by SLAAC (RFC 4862).
-    Slaac,
-    /// Only by DHCP, whatever the advertisement's flags.
-    Dhcp,
-    /// The interface asks for no address, and takes one from the delegated prefix.
-    None,
-}
 
 /// An established PPPoE session.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -11,10 +11,10 @@ use super::view::{Address, Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::dhcp::DNS_FORWARDER;
 use crate::schema::host_service::HOST_SERVICE;
 use crate::schema::interface::{
-    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH, SOURCE_NAT,
+    DNS_FORWARDER, GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH,
+    SOURCE_NAT,
 };
 
 pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {

@@ -1,4 +1,4 @@
-//! Validates and builds the subnets that LANs take from delegated prefixes.
+//! Validates the subnets that LANs take from delegated prefixes.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,10 @@ use super::uplink::{is_ipv6_client, is_pppoe};
 use super::view::{Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
 use crate::schema::delegation::{DELEGATED_SUBNET, DELEGATING_UPLINK, SUBNET_ID, TRANSLATE_ONLY};
-use crate::schema::router_advertisement::ROUTER_ADVERTISEMENT;
+use crate::schema::interface::ROUTER_ADVERTISEMENT;
 use crate::schema::uplink::{IPV6_CLIENT, PREFIX_DELEGATION, PREFIX_LENGTH_HINT};
-use crate::valid::{DelegatedSubnet, as_slaac_subnet};
+use crate::valid::as_slaac_subnet;
 
 impl Interface<'_> {
     /// Whether the interface takes an address from a delegated prefix.
@@ -25,21 +24,6 @@ impl Interface<'_> {
         let mut subnets = self.addresses.iter().filter_map(|it| it.subnet);
         self.has_delegated_address() || subnets.any(|it| as_slaac_subnet(it).is_some())
     }
-}
-
-pub(super) fn build_delegated_subnets(interface: &Block) -> Result<Vec<DelegatedSubnet>, Problem> {
-    let mut all = interface.map_blocks(&DELEGATED_SUBNET, |entry| {
-        Ok(DelegatedSubnet {
-            uplink: entry.get(&DELEGATING_UPLINK)?,
-            subnet_id: entry.get(&SUBNET_ID)?,
-            is_translate_only: entry.get(&TRANSLATE_ONLY)?,
-            subnet: None,
-            fault: None,
-        })
-    })?;
-    // Both nodes must agree on the first subnet, even if their entries are in different orders.
-    all.sort_by(|a, b| a.uplink.cmp(&b.uplink));
-    Ok(all)
 }
 
 pub(super) fn check_delegated_subnets(router: &Router<'_>, findings: &mut Findings) {

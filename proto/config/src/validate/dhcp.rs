@@ -1,61 +1,25 @@
-//! Validates and builds the DHCP role and the DNS forwarder of each network-interface.
+//! Validates the DHCP role and the DNS forwarder of each network-interface.
 
-pub(super) mod client;
+mod client;
 mod options;
 mod server;
 
 use std::net::IpAddr;
 
-pub(super) use self::options::parse_hex_bytes;
 use super::address::unusable_address_reason;
 use super::uplink::leases_any_address;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
 use crate::schema::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS};
-use crate::schema::dhcp::{
-    DHCP_CLIENT, DHCP_RELAY, DHCP_SERVER, DHCP_SERVER_SCHEMA_ITEMS, DNS, DNS_FORWARDER, DNS_SERVER,
-};
-use crate::schema::host_service::{HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
-use crate::schema::interface::{ADDRESS, IP_ADDRESS, SOURCE_NAT};
+use crate::schema::dhcp::{DHCP_SERVER, DHCP_SERVER_SETTINGS, dhcp_server_entries, is_client};
+use crate::schema::dns::{DNS, DNS_SERVER};
+use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
+use crate::schema::interface::{DHCP_CLIENT, DHCP_RELAY, DNS_FORWARDER, SOURCE_NAT};
 use crate::schema::{Item, Leaf};
-use crate::valid::{DhcpRelay, DhcpRole};
 
 /// The maximum number of addresses in one list of DHCP relay targets, DNS resolvers or DHCP option values.
 const MAX_SERVERS_PER_LIST: usize = 8;
-
-pub(super) fn is_client(interface: &Block) -> bool {
-    interface.value_texts(&DHCP_CLIENT).any(|it| it == "v4")
-}
-
-/// The enabled DHCP servers of a network-interface, each as its `address` block and its `host-service` block.
-fn dhcp_server_entries(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
-    let entries = interface.blocks(&ADDRESS).flat_map(|address| {
-        address
-            .blocks(&PER_ADDRESS_HOST_SERVICE)
-            .map(move |entry| (address, entry))
-    });
-    entries.filter(|(_, entry)| entry.key() == DHCP_SERVER && entry.is_true(&HOST_SERVICE_ENABLED))
-}
-
-pub(super) fn build_dhcp_role(interface: &Block) -> Result<DhcpRole, Problem> {
-    if is_client(interface) {
-        return Ok(DhcpRole::Client);
-    }
-    if let Some((address, entry)) = dhcp_server_entries(interface).next() {
-        let server = server::build_dhcp_server(address, entry)?;
-        return Ok(DhcpRole::Server(Box::new(server)));
-    }
-    let servers = interface.get_all(&DHCP_RELAY)?;
-    let address = interface
-        .blocks(&ADDRESS)
-        .find_map(|it| it.get_if_valid(&IP_ADDRESS))
-        .filter(|_| !servers.is_empty());
-    Ok(address.map_or(DhcpRole::Disabled, |address| {
-        DhcpRole::Relay(DhcpRelay { address, servers })
-    }))
-}
 
 pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);
@@ -126,14 +90,14 @@ pub(super) fn check_server_addresses(
 }
 
 fn reject_other_service_type_settings(interface: &Block, findings: &mut Findings) {
-    for (_, entry) in super::host_service::host_service_entries(interface) {
+    for (_, entry) in host_service_entries(interface) {
         let foreign: &[Item] = if entry.key() == DHCP_SERVER {
             &[
                 Item::Branch(&PROTOCOL_AND_PORTS),
                 Item::Branch(&ACCESS_POLICY),
             ]
         } else {
-            DHCP_SERVER_SCHEMA_ITEMS
+            DHCP_SERVER_SETTINGS.items
         };
         let is_set = |item: &&Item| match item {
             Item::Leaf(leaf) => entry.has(leaf),

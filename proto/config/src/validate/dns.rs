@@ -1,4 +1,4 @@
-//! Validates and builds the DNS forwarder's domains and static records.
+//! Validates the DNS forwarder's domains and static records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,71 +6,19 @@ use super::dhcp::check_server_addresses;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
-use crate::schema::dhcp::{DNS, DNS_FORWARDER, DOMAIN_NAME};
+use crate::schema::dhcp::DOMAIN_NAME;
 use crate::schema::dns::{
-    CNAME_TARGET, DNS_DOMAIN, DNS_DOMAIN_LOCAL_ONLY, DNS_DOMAIN_SERVER, DNS_RECORD, MAIL_EXCHANGER,
-    MX_OR_SRV_PRIORITY, RECORD_ADDRESS, SRV_PORT, SRV_RECORD, SRV_WEIGHT, TXT_RECORD_TEXT,
+    CNAME_TARGET, DNS, DNS_DOMAIN, DNS_DOMAIN_LOCAL_ONLY, DNS_DOMAIN_SERVER, DNS_RECORD,
+    RECORD_ADDRESS, TXT_RECORD_TEXT, canonical_name,
 };
+use crate::schema::interface::DNS_FORWARDER;
 use crate::schema::{Branch, InvalidValue};
-use crate::valid::{DnsDomain, DnsOverrides, DnsRecord, name_and_parent_domains};
+use crate::valid::name_and_parent_domains;
 
 const MAX_DOMAINS: usize = 256;
 const MAX_RECORD_NAMES: usize = 4_096;
 /// The size of one character string (RFC 1035 §3.3).
 const MAX_TXT_STRING_BYTES: usize = 255;
-
-fn canonical_name(text: &str) -> String {
-    text.trim_end_matches('.').to_ascii_lowercase()
-}
-
-pub(super) fn build_dns_names(router: &Block) -> Result<DnsOverrides, Problem> {
-    let (dns, mut names) = (router.child_or_self(&DNS), DnsOverrides::default());
-    for entry in dns.blocks(&DNS_DOMAIN) {
-        let servers = entry.get_all(&DNS_DOMAIN_SERVER)?;
-        let domain = if entry.get(&DNS_DOMAIN_LOCAL_ONLY)? {
-            DnsDomain::Local
-        } else if servers.is_empty() {
-            DnsDomain::Upstream
-        } else {
-            DnsDomain::Servers(servers)
-        };
-        names.domains.insert(canonical_name(entry.key()), domain);
-    }
-    for entry in dns.blocks(&DNS_RECORD) {
-        let hosts = entry.subnet_references(&RECORD_ADDRESS).into_iter();
-        names
-            .subnet_hosts
-            .extend(hosts.map(|it| (canonical_name(entry.key()), it)));
-        let records = build_records(entry)?;
-        names.records.insert(canonical_name(entry.key()), records);
-    }
-    Ok(names)
-}
-
-fn build_records(entry: &Block) -> Result<Vec<DnsRecord>, Problem> {
-    let addresses = entry.get_all(&RECORD_ADDRESS)?.into_iter();
-    let mut records: Vec<_> = addresses.map(DnsRecord::Address).collect();
-    let target: Option<String> = entry.find(&CNAME_TARGET)?;
-    records.extend(target.map(|it| DnsRecord::AliasOf(canonical_name(&it))));
-    let texts = entry.get_all(&TXT_RECORD_TEXT)?;
-    records.extend(texts.into_iter().map(DnsRecord::Text));
-    for exchanger in entry.blocks(&MAIL_EXCHANGER) {
-        records.push(DnsRecord::MailExchanger {
-            host: canonical_name(exchanger.key()),
-            priority: exchanger.get(&MX_OR_SRV_PRIORITY)?,
-        });
-    }
-    for target in entry.blocks(&SRV_RECORD) {
-        records.push(DnsRecord::Service {
-            host: canonical_name(target.key()),
-            port: target.get(&SRV_PORT)?,
-            priority: target.get(&MX_OR_SRV_PRIORITY)?,
-            weight: target.get(&SRV_WEIGHT)?,
-        });
-    }
-    Ok(records)
-}
 
 pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);

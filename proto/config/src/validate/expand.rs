@@ -12,8 +12,10 @@ use crate::schema::interface::{
     DEVICE_INTERFACE, PER_NODE_IP_ADDRESS, UNICAST_PEER, VRRP, VRRP_ENABLED, VRRP_PRIORITY,
 };
 use crate::schema::node::{MIRROR, NODE, SESSION_PROCESSOR_LEAVES};
-use crate::schema::router::{MEMBER, NEXT_HOP, REDUNDANCY_GROUP, ROUTER, SERVICE_ROUTE};
+use crate::schema::redundancy::{MEMBER, REDUNDANCY_GROUP};
+use crate::schema::router::ROUTER;
 use crate::schema::routing::{NEXT_HOP_INTERFACE, ROUTING, STATIC_ROUTE};
+use crate::schema::service_route::{NEXT_HOP, SERVICE_ROUTE};
 use crate::schema::tunnel::TUNNEL;
 use crate::schema::{Branch, Item, Leaf};
 use crate::value::canonical_keys;

@@ -10,10 +10,11 @@ use super::view::{Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::router::{GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_ROUTE};
+use crate::schema::routing::HOP_INTERFACE;
 use crate::schema::routing::{
     EGRESS_INTERFACE_NODE, NEXT_HOP_INTERFACE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
+use crate::schema::service_route::{GATEWAY_IP, HOP_NODE, NEXT_HOP, SERVICE_ROUTE};
 
 pub(super) const fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())

@@ -10,7 +10,7 @@ use crate::schema::Leaf;
 use crate::schema::interface::{
     ADVERTISEMENT_INTERVAL, PREEMPT, USE_UPTIME_TIEBREAKER, VRRP_PRIORITY,
 };
-use crate::schema::router::{
+use crate::schema::redundancy::{
     MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT_SETTINGS,
 };
 use crate::value::has_same_value;

@@ -1,4 +1,4 @@
-//! Validates and builds `host` entries, and derives a static DHCP assignment from each reservation.
+//! Validates `host` entries, and derives a static DHCP assignment from each reservation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,9 +8,7 @@ use types::MacAddr;
 
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
 use crate::schema::InvalidValue;
-use crate::schema::authority::NAME;
 use crate::schema::dhcp::{
     ADDRESS_POOL, ASSIGNED_HOST_NAME, DHCP_SERVER, LINK_LAYER_ADDRESS, STATIC_ASSIGNMENT,
 };
@@ -23,18 +21,7 @@ use crate::schema::interface::{
 use crate::schema::kind::term::parse_set_name;
 use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
-use crate::valid::Host;
 use crate::value::Value as _;
-
-pub(super) fn build_hosts(authority: &Block) -> Result<Vec<Host>, Problem> {
-    authority.map_blocks(&HOST, |block| {
-        Ok(Host {
-            name: block.get(&NAME)?,
-            macs: block.get_all(&HOST_MAC_ADDRESS)?,
-            reservation: block.find(&HOST_RESERVATION)?,
-        })
-    })
-}
 
 pub(super) fn check_hosts(authority: &Block, findings: &mut Findings) {
     let mut owners = BTreeMap::new();

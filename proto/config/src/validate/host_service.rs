@@ -1,7 +1,6 @@
 //! Validates host services: their ports, access policies and prerequisites.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use ipnet::IpNet;
 
@@ -10,23 +9,10 @@ use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword;
-use crate::schema::api::API_ADDRESS;
 use crate::schema::authority::{PROTOCOL, PROTOCOL_AND_PORTS, TENANT};
-use crate::schema::host_service::{HOST_SERVICE, HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
-use crate::schema::interface::{ADDRESS, IP_ADDRESS};
+use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
+use crate::schema::node::API_ADDRESS;
 use crate::valid::{HostService, HostServiceType, TransportProtocol};
-
-/// The `host-service` entries of a network-interface, each with the address that it is limited to, if any.
-pub(super) fn host_service_entries(
-    interface: &Block,
-) -> impl Iterator<Item = (Option<IpAddr>, &Block)> {
-    let of_addresses = interface.blocks(&ADDRESS).flat_map(|address| {
-        address
-            .blocks(&PER_ADDRESS_HOST_SERVICE)
-            .map(|entry| (address.get_if_valid(&IP_ADDRESS), entry))
-    });
-    of_addresses.chain(interface.blocks(&HOST_SERVICE).map(|entry| (None, entry)))
-}
 
 fn node_host_services<'a>(node: &Node<'a>) -> impl Iterator<Item = &'a Block> {
     let interfaces = node.interfaces().map(|it| it.block);

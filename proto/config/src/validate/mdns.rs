@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use super::view::Router;
 use crate::findings::Findings;
-use crate::schema::interface::SOURCE_NAT;
-use crate::schema::mdns::MDNS_RELAY;
+use crate::schema::interface::{MDNS_RELAY, SOURCE_NAT};
 
 pub(super) fn check_mdns_relay(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {

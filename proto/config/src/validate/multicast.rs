@@ -14,14 +14,12 @@ use crate::schema::authority::{
 };
 use crate::schema::multicast::{
     GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, PROXY_UPSTREAM,
-    RENDEZVOUS_POINT, RP_ADDRESS, SENDER_ACCESS_POLICY, SSM_RANGE,
+    RENDEZVOUS_POINT, RP_ADDRESS, SENDER_ACCESS_POLICY, SSM_RANGE, is_multicast_prefix,
 };
-use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
-use crate::schema::routing::{EGRESS_INTERFACE_NODE, ROUTER_ID, ROUTING};
+use crate::schema::redundancy::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
+use crate::schema::routing::{EGRESS_INTERFACE_NODE, HOP_INTERFACE, ROUTER_ID, ROUTING};
 use crate::text::parse_prefix;
-use crate::valid::{
-    AccessSource, DefaultAccess, Permission, RoutingPlacement, is_multicast_prefix,
-};
+use crate::valid::{AccessSource, DefaultAccess, Permission, RoutingPlacement};
 
 /// The maximum number of PIM interfaces: Linux has 32 multicast interfaces, and pimd uses one for Register messages.
 const MAX_PIM_INTERFACES: usize = 31;

@@ -10,12 +10,12 @@ use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::TENANT;
-use crate::schema::interface::SOURCE_NAT;
+use crate::schema::interface::{EGRESS_NAT_POOL, SOURCE_NAT};
 use crate::schema::nat::{
-    ADDRESS_POOL, BIDIRECTIONAL_NAT, BIDIRECTIONAL_NAT_EGRESS, EGRESS_NAT_POOL, INTERNAL_PREFIX,
-    NAT_POOL, NEXT_HOP_NAT_POOL, POOL_PORT_ALLOCATION, POOL_PREFIX, POOL_TENANT, PUBLIC_PREFIX,
+    ADDRESS_POOL, BIDIRECTIONAL_NAT, BIDIRECTIONAL_NAT_EGRESS, INTERNAL_PREFIX, NAT_POOL,
+    POOL_PORT_ALLOCATION, POOL_PREFIX, POOL_TENANT, PUBLIC_PREFIX,
 };
-use crate::schema::router::{GATEWAY_IP, NEXT_HOP, SERVICE_ROUTE};
+use crate::schema::service_route::{GATEWAY_IP, NEXT_HOP, NEXT_HOP_NAT_POOL, SERVICE_ROUTE};
 use crate::valid::PoolPortAllocation;
 
 /// The maximum number of addresses in a router's dynamic NAT pools; each has its own port blocks in the control group.

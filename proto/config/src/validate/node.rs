@@ -2,9 +2,8 @@
 
 use super::view::{Node, Router};
 use crate::findings::Findings;
-use crate::keyword::ProcessorMode;
 use crate::schema::node::{
-    SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_LEAVES, SESSION_PROCESSOR_MODE,
+    ProcessorMode, SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_LEAVES, SESSION_PROCESSOR_MODE,
     USE_MULTIPLE_PROCESSORS,
 };
 use crate::value::has_same_value;

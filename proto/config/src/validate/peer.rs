@@ -7,30 +7,31 @@ use types::peering::MIN_WAYPOINT_PORT_COUNT;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::keyword::TopologyRole;
-use crate::schema::interface::NEIGHBORHOOD;
+use crate::schema::authority::SERVICE_SECURITY_POLICY;
+use crate::schema::interface::INTERFACE_SECURITY_POLICY;
 use crate::schema::peer::{
-    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, INTERFACE_SECURITY_POLICY, KEY_ID,
-    NAME_KNOWN_TO_PEERS, PEER_NAME, PEER_PATH_FIRST_PORT, PEER_PATH_LAST_PORT,
-    PEER_PATH_PORT_RANGE, PRE_SHARED_KEY, SECRET, SECURITY_POLICY, SERVICE_ROUTE_PEER,
-    SERVICE_SECURITY_POLICY, SIGNING_KEY_ID, TOPOLOGY_ROLE,
+    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, KEY_ID, NEIGHBORHOOD, PEER_NAME,
+    PEER_PATH_FIRST_PORT, PEER_PATH_LAST_PORT, PEER_PATH_PORT_RANGE, PRE_SHARED_KEY, SECRET,
+    SECURITY_POLICY, SIGNING_KEY_ID, TOPOLOGY_ROLE, TopologyRole,
 };
-use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
+use crate::schema::redundancy::REDUNDANCY_GROUP;
+use crate::schema::router::NAME_KNOWN_TO_PEERS;
+use crate::schema::service_route::{SERVICE_ROUTE, SERVICE_ROUTE_PEER};
 
 /// The minimum length of a pre-shared key, which must withstand offline guessing from a captured packet.
 const MIN_SECRET_LEN: usize = 24;
 
 /// An SVR path to a peer router, from a configured adjacency or a neighborhood.
-pub(super) struct PeerPath<'a> {
-    pub(super) peer: &'a str,
+pub(crate) struct PeerPath<'a> {
+    pub(crate) peer: &'a str,
     /// The peer's address; unspecified if it is learned from the peer's hellos.
-    pub(super) remote: IpAddr,
+    pub(crate) remote: IpAddr,
     /// The peer's interface that has the address `remote`, if a neighborhood tells it.
-    pub(super) peer_interface: Option<&'a str>,
+    pub(crate) peer_interface: Option<&'a str>,
     /// The `adjacency` or `neighborhood` block that defines the path.
-    pub(super) defining_block: &'a Block,
+    pub(crate) defining_block: &'a Block,
     /// The block with the peer's port range: the adjacency, or the peer's own `neighborhood` entry.
-    pub(super) peer_port_range_block: &'a Block,
+    pub(crate) peer_port_range_block: &'a Block,
 }
 
 impl PeerPath<'_> {
@@ -40,7 +41,7 @@ impl PeerPath<'_> {
 }
 
 /// All peer paths of an interface. A configured adjacency takes precedence over one derived from a neighborhood.
-pub(super) fn peer_paths<'a>(
+pub(crate) fn peer_paths<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
     interface: &Interface<'a>,
@@ -115,14 +116,14 @@ pub(super) fn paths_from_neighborhoods<'a>(
 }
 
 /// The router's `peering-name`, or else its own name.
-pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
+pub(crate) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
     let typed = router.block.first_value(&NAME_KNOWN_TO_PEERS);
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
 /// This router's address on a path to the peer address `remote`, with its gateway: the interface's first routable
 /// address of the same IP version. The peer can derive the same address. A leased address is unspecified.
-pub(super) fn local_address_and_gateway(
+pub(crate) fn local_address_and_gateway(
     interface: &Interface<'_>,
     remote: IpAddr,
 ) -> Option<(IpAddr, Option<IpAddr>)> {

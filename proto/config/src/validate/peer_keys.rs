@@ -1,4 +1,4 @@
-//! Validates and builds the key pairs of routers, and the permissions of their peers.
+//! Validates the key pairs of routers, and the permissions of their peers.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,14 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::key_pair::{PrivateKey, PublicKey};
-use crate::problem::Problem;
 use crate::schema::authority::TENANT;
-use crate::schema::peer::{
-    INTERFACE_SECURITY_POLICY, PEER_NAME, PRE_SHARED_KEY, SECURITY_POLICY, SERVICE_ROUTE_PEER,
+use crate::schema::interface::INTERFACE_SECURITY_POLICY;
+use crate::schema::peer::{PRE_SHARED_KEY, SECURITY_POLICY};
+use crate::schema::peer_keys::{PEER, PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT};
+use crate::schema::router::PRIVATE_KEY;
+use crate::schema::service_route::{
+    SERVICE_ROUTE, SERVICE_ROUTE_PEER, SHARED_NETWORK, USE_LEARNED_ROUTES,
 };
-use crate::schema::peer_keys::{
-    INVITATION_EXPIRES, PEER, PEER_PREFIX, PEER_PUBLIC_KEY, PEER_TENANT, PRIVATE_KEY,
-    SHARED_NETWORK,
-};
-use crate::schema::router::{SERVICE_ROUTE, USE_LEARNED_ROUTES};
-use crate::valid::Peer;
 use crate::value::Value;
 
 /// Enough for two routers with one peering name, while both rotate their keys.
@@ -36,18 +33,6 @@ impl Value for PublicKey {
     fn read(text: &str) -> Option<Self> {
         Self::parse(text)
     }
-}
-
-pub(super) fn build_peers(router: &Block) -> Result<Vec<Peer>, Problem> {
-    router.map_blocks(&PEER, |peer| {
-        Ok(Peer {
-            name: peer.get(&PEER_NAME)?,
-            public_keys: peer.get_all(&PEER_PUBLIC_KEY)?,
-            invitation_expires_unix_s: peer.find(&INVITATION_EXPIRES)?,
-            tenants: peer.get_all(&PEER_TENANT)?,
-            prefixes: peer.get_all(&PEER_PREFIX)?,
-        })
-    })
 }
 
 pub(super) fn check_peer_keys(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {

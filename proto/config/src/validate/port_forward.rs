@@ -13,9 +13,10 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
-use crate::schema::authority::{ACCESS_POLICY, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
-use crate::schema::nat::{DNAT_ADDRESS, DNAT_PORT, PORT_FORWARD_INTERFACE};
-use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
+use crate::schema::authority::{
+    ACCESS_POLICY, PORT_FORWARD_INTERFACE, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED,
+};
+use crate::schema::service_route::{DNAT_ADDRESS, DNAT_PORT, SERVICE_NAME, SERVICE_ROUTE};
 use crate::valid::TransportProtocol;
 
 /// The public address on which a port forward receives packets.

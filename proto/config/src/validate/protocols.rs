@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
+use crate::schema::redundancy::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
 use crate::schema::routing::{
-    EGRESS_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
+    EGRESS_INTERFACE_NODE, HOP_INTERFACE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
 };
 use crate::schema::tunnel::{TUNNEL, TUNNEL_UPLINK};
 use crate::schema::{Branch, Leaf, bgp, ospf, policy};

@@ -5,7 +5,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::interface::{PREEMPT, VRRP_PRIORITY};
-use crate::schema::router::{
+use crate::schema::redundancy::{
     REVERT_DELAY, REVERT_POLICY, REVERT_WINDOW_HOURS, REVERT_WINDOW_START_HOUR,
 };
 use crate::valid::RevertPolicy;

@@ -6,10 +6,10 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
-use crate::schema::interface::PREFIX_LENGTH;
+use crate::schema::interface::{PREFIX_LENGTH, ROUTER_ADVERTISEMENT};
 use crate::schema::router_advertisement::{
     RA_DNS_SERVER, RA_MAX_INTERVAL, RA_OPTIONS, RA_PREFERRED_LIFETIME, RA_ROUTER_LIFETIME,
-    RA_SEARCH_DOMAIN, RA_VALID_LIFETIME, ROUTER_ADVERTISEMENT,
+    RA_SEARCH_DOMAIN, RA_VALID_LIFETIME,
 };
 
 const MAX_DNS_SERVERS_OR_DOMAINS: usize = 4;

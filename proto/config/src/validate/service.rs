@@ -22,7 +22,7 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
         check_transports(service, findings);
         check_service_access_policies(service, &tenants, findings);
         if !service.has(&SERVICE_ADDRESS)
-            && !service.has(&crate::schema::nat::PORT_FORWARD_INTERFACE)
+            && !service.has(&crate::schema::authority::PORT_FORWARD_INTERFACE)
         {
             findings.error(service.missing_leaf_problem(&SERVICE_ADDRESS));
         }

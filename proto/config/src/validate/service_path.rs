@@ -13,11 +13,10 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, TENANT};
-use crate::schema::nat::DNAT_ADDRESS;
-use crate::schema::router::{NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE};
-use crate::schema::service_path::{
-    FAILBACK, PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROBE_PROFILE_NAME, REACHABILITY_DETECTION,
-    ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT, ROUTE_WEIGHT,
+use crate::schema::service_route::{
+    DNAT_ADDRESS, FAILBACK, NEXT_HOP, PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROBE_PROFILE_NAME,
+    REACHABILITY_DETECTION, ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT, ROUTE_WEIGHT,
+    SERVICE_NAME, SERVICE_ROUTE,
 };
 
 const MAX_PROBE_ADDRESSES: usize = 8;

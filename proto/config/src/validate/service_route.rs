@@ -13,13 +13,14 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::host_service::{HOST_SERVICE, PER_ADDRESS_HOST_SERVICE};
-use crate::schema::interface::{GATEWAY, GATEWAY_ON_LINK};
-use crate::schema::nat::{BIDIRECTIONAL_NAT, DNAT_ADDRESS, NEXT_HOP_NAT_POOL};
-use crate::schema::peer::{INTERFACE_SECURITY_POLICY, SERVICE_ROUTE_PEER};
-use crate::schema::router::{
-    GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
+use crate::schema::interface::{GATEWAY, GATEWAY_ON_LINK, INTERFACE_SECURITY_POLICY};
+use crate::schema::nat::BIDIRECTIONAL_NAT;
+use crate::schema::routing::HOP_INTERFACE;
+use crate::schema::service_route::{
+    DNAT_ADDRESS, GATEWAY_IP, HOP_NODE, NEXT_HOP, NEXT_HOP_NAT_POOL, ROUTE_PATH_LABEL,
+    ROUTE_PRIORITY, ROUTE_TENANT, SERVICE_NAME, SERVICE_ROUTE, SERVICE_ROUTE_PEER,
+    USE_LEARNED_ROUTES,
 };
-use crate::schema::service_path::{ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT};
 use crate::schema::tunnel::TUNNEL;
 
 pub(super) fn check_service_routes(

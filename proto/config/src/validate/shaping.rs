@@ -7,8 +7,8 @@ use types::shaping::MAX_SHAPED_UPLINKS;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::firewall::{FIREWALL, RULE, RULE_ACTION};
-use crate::schema::shaping::{DOWNLOAD_RATE, RULE_DSCP, RULE_PRIORITY, SHAPING, UPLOAD_RATE};
+use crate::schema::firewall::{FIREWALL, RULE, RULE_ACTION, RULE_DSCP, RULE_PRIORITY};
+use crate::schema::shaping::{DOWNLOAD_RATE, SHAPING, UPLOAD_RATE};
 use crate::valid::RuleAction;
 
 pub(super) fn check_shaping(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {

@@ -7,10 +7,9 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    SERVICE, SERVICE_ADDRESS, TENANT, TENANT_MEMBER, TENANT_SOURCE_PREFIX,
+    PORT_FORWARD_INTERFACE, SERVICE, SERVICE_ADDRESS, TENANT, TENANT_MEMBER, TENANT_SOURCE_PREFIX,
 };
-use crate::schema::interface::NEIGHBORHOOD;
-use crate::schema::nat::PORT_FORWARD_INTERFACE;
+use crate::schema::peer::NEIGHBORHOOD;
 
 /// The maximum number of entries of all services and tenant members together.
 const MAX_TABLE_ENTRIES: usize = 1_000_000;

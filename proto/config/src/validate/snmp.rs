@@ -1,22 +1,18 @@
-//! Validates and builds the settings of the SNMP agent.
+//! Validates the settings of the SNMP agent.
 
 use std::ops::RangeInclusive;
 
-use super::host_service::host_service_entries;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::parse_keyword;
-use crate::problem::Problem;
 use crate::schema::Leaf;
-use crate::schema::authority::NAME;
-use crate::schema::host_service::HOST_SERVICE_ENABLED;
-use crate::schema::metrics::SYSTEM;
+use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
+use crate::schema::router::SYSTEM;
 use crate::schema::snmp::{
-    AUTHENTICATION_PASSWORD, AUTHENTICATION_PROTOCOL, COMMUNITY, CONTACT, LOCATION,
-    PRIVACY_PASSWORD, SNMP, SNMP_USER,
+    AUTHENTICATION_PASSWORD, COMMUNITY, CONTACT, LOCATION, PRIVACY_PASSWORD, SNMP, SNMP_USER,
 };
-use crate::valid::{HostServiceType, Secret, Snmp, SnmpUser};
+use crate::valid::HostServiceType;
 
 /// RFC 3414 §11.2 sets the minimum.
 const PASSWORD_LENGTHS: RangeInclusive<usize> = 8..=255;
@@ -101,27 +97,4 @@ fn check_length(
         let next_step = format!("type {} to {} bytes", allowed.start(), allowed.end());
         findings.error(block.leaf_problem(leaf, "SNMP does not allow this length", next_step));
     }
-}
-
-pub(super) fn build_snmp(router: &Block) -> Result<Snmp, Problem> {
-    let Some(block) = snmp_block(router) else {
-        return Ok(Snmp::default());
-    };
-    let user = |it: &Block| {
-        Ok(SnmpUser {
-            name: it.get(&NAME)?,
-            authentication: it.get(&AUTHENTICATION_PROTOCOL)?,
-            authentication_password: Secret(it.get(&AUTHENTICATION_PASSWORD)?),
-            privacy_password: Secret(it.get(&PRIVACY_PASSWORD)?),
-        })
-    };
-    Ok(Snmp {
-        community: block.find(&COMMUNITY)?.map(Secret),
-        contact: block.find(&CONTACT)?.unwrap_or_default(),
-        location: block.find(&LOCATION)?.unwrap_or_default(),
-        users: block
-            .blocks(&SNMP_USER)
-            .map(user)
-            .collect::<Result<_, Problem>>()?,
-    })
 }

@@ -9,10 +9,10 @@ use super::gateway::{check_on_link_gateway, is_link_local};
 use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACKED_HOST, TRACKED_HOST_ADDRESS};
+use crate::schema::redundancy::{REDUNDANCY_GROUP, TRACKED_HOST, TRACKED_HOST_ADDRESS};
 use crate::schema::routing::{
-    BLACKHOLE, DESTINATION_PREFIX, EGRESS_INTERFACE_NODE, NEXT_HOP_INTERFACE, NEXT_HOP_TRACKED,
-    RECURSIVE_NEXT_HOP, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
+    BLACKHOLE, DESTINATION_PREFIX, EGRESS_INTERFACE_NODE, HOP_INTERFACE, NEXT_HOP_INTERFACE,
+    NEXT_HOP_TRACKED, RECURSIVE_NEXT_HOP, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::value::canonical_keys;
 

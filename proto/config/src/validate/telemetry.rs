@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::metrics::SYSTEM;
+use crate::schema::router::SYSTEM;
 use crate::schema::telemetry::{
     ATTRIBUTE, CERTIFICATE_FILE, ENDPOINT, HEADER, KEY_FILE, OPENTELEMETRY,
 };

@@ -11,8 +11,8 @@ use crate::findings::Findings;
 use crate::schema::authority::{
     TENANT, TENANT_MEMBER, TENANT_MEMBER_NEIGHBORHOOD, TENANT_SOURCE_PREFIX,
 };
-use crate::schema::interface::{INTERFACE_TENANT, NEIGHBORHOOD};
-use crate::schema::peer::INTERFACE_SECURITY_POLICY;
+use crate::schema::interface::{INTERFACE_SECURITY_POLICY, INTERFACE_TENANT};
+use crate::schema::peer::NEIGHBORHOOD;
 
 pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();

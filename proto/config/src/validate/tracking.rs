@@ -11,14 +11,12 @@ use super::view::{Device, Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::condition::{
-    PRIORITY_PENALTY, TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE, TRACKED_NODE,
-};
 use crate::schema::interface::{PREEMPT, VRRP_PRIORITY};
-use crate::schema::router::{
-    BFD, BFD_ENABLED, INTER_NODE_BFD, TRACKED_HOST, TRACKED_HOST_ADDRESS, TRACKED_HOST_GATEWAY,
+use crate::schema::redundancy::{
+    BFD, BFD_ENABLED, INTER_NODE_BFD, PRIORITY_PENALTY, TRACK_INTERFACE, TRACK_PROCESS,
+    TRACKED_DEVICE, TRACKED_HOST, TRACKED_HOST_ADDRESS, TRACKED_HOST_GATEWAY,
     TRACKED_HOST_HTTP_PATH, TRACKED_HOST_IS_VRRP_PEER, TRACKED_HOST_PRIORITY_PENALTY,
-    TRACKED_HOST_TCP_PORT,
+    TRACKED_HOST_TCP_PORT, TRACKED_NODE,
 };
 
 /// The maximum number of tracked hosts per group; both nodes probe each one several times a second.

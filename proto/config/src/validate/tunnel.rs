@@ -6,7 +6,8 @@ mod wireguard;
 
 use ipnet::IpNet;
 
-pub(super) use self::interface::{add_tunnel_interfaces, global_id_of, mtu_of};
+pub(super) use self::interface::add_tunnel_interfaces;
+pub(crate) use self::interface::{global_id_of, mtu_of};
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;

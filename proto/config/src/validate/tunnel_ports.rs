@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use super::host_service::host_service_entries;
 use super::port_forward::PublicAddress;
 use super::references::describe_entry;
 use super::service::{ProtocolPorts, matched_protocols_and_ports};
@@ -10,8 +9,8 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::parse_keyword;
-use crate::schema::dhcp::DNS_FORWARDER;
-use crate::schema::host_service::HOST_SERVICE_ENABLED;
+use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
+use crate::schema::interface::DNS_FORWARDER;
 use crate::schema::tunnel::{
     IPSEC, LISTEN_PORT, LOCAL_ADDRESS, TUNNEL, TUNNEL_ENABLED, TUNNEL_UPLINK, WIREGUARD,
 };

@@ -1,30 +1,20 @@
-//! Validates and builds the PPPoE client and the IPv6 client of an uplink.
+//! Validates the PPPoE client and the IPv6 client of an uplink.
 
-use types::EnforcedMss;
-
-use super::dhcp::{is_client, parse_hex_bytes};
 use super::view::{Device, Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
-use crate::schema::interface::{ENFORCED_MSS, MTU, USE_PHYSICAL_MAC};
-use crate::schema::router_advertisement::ROUTER_ADVERTISEMENT;
+use crate::schema::dhcp::is_client;
+use crate::schema::interface::{ENFORCED_MSS, MTU, ROUTER_ADVERTISEMENT, USE_PHYSICAL_MAC};
 use crate::schema::uplink::{
-    DUID, IAID, IPV6_ADDRESS_MODE, IPV6_CLIENT, IPV6_CLIENT_ENABLED, PPPOE,
-    PPPOE_ACCESS_CONCENTRATOR, PPPOE_AUTHENTICATION, PPPOE_ECHO_FAILURES, PPPOE_ECHO_INTERVAL,
-    PPPOE_PASSWORD, PPPOE_SERVICE_NAME, PPPOE_USER_NAME, PREFIX_DELEGATION, PREFIX_LENGTH_HINT,
+    DUID, IPV6_ADDRESS_MODE, IPV6_CLIENT, IPV6_CLIENT_ENABLED, PPPOE, PPPOE_ACCESS_CONCENTRATOR,
+    PPPOE_PASSWORD, PPPOE_SERVICE_NAME, PPPOE_USER_NAME, PREFIX_DELEGATION, configured_duid,
 };
-use crate::valid::{Ipv6AddressMode, Ipv6Client, Pppoe, Secret};
+use crate::valid::Ipv6AddressMode;
 
-/// The MTU of Ethernet, less the PPPoE header and the PPP protocol field (RFC 2516 §7).
-const DEFAULT_PPPOE_MTU: u16 = 1_492;
 /// The largest MTU that the client requests by RFC 4638.
 const MAX_PPPOE_MTU: u16 = 1_500;
 /// PAP has one length byte for the name, and one for the password (RFC 1334 §2.2.1).
 const MAX_PPPOE_TEXT_BYTES: usize = 255;
-/// A DUID has a two-byte type and 1 to 128 further bytes (RFC 8415 §11.1).
-const DUID_BYTES: core::ops::RangeInclusive<usize> = 3..=130;
-
 pub(super) fn is_pppoe(interface: &Block) -> bool {
     interface.block(&PPPOE).is_some()
 }
@@ -34,8 +24,7 @@ pub(super) fn is_ipv6_client(interface: &Block) -> bool {
 }
 
 fn enabled_ipv6_client(interface: &Block) -> Option<&Block> {
-    let client = interface.block(&IPV6_CLIENT);
-    client.filter(|it| it.is_true(&IPV6_CLIENT_ENABLED))
+    interface.enabled_block(&IPV6_CLIENT, &IPV6_CLIENT_ENABLED)
 }
 
 /// Whether a provider assigns the interface's address and gateway: for IPv4 if `v4` is set, or else for IPv6.
@@ -49,56 +38,6 @@ pub(super) fn leases_address(interface: &Block, v4: bool) -> bool {
 
 pub(super) fn leases_any_address(interface: &Block) -> bool {
     leases_address(interface, true) || leases_address(interface, false)
-}
-
-pub(super) fn build_mtu(interface: &Block) -> Result<u16, Problem> {
-    if is_pppoe(interface) && !interface.has(&MTU) {
-        return Ok(DEFAULT_PPPOE_MTU);
-    }
-    interface.get(&MTU)
-}
-
-pub(super) fn build_enforced_mss(interface: &Block) -> Result<EnforcedMss, Problem> {
-    if is_pppoe(interface) && !interface.has(&ENFORCED_MSS) {
-        return Ok(EnforcedMss::Automatic);
-    }
-    interface.get(&ENFORCED_MSS)
-}
-
-pub(super) fn build_pppoe(interface: &Block) -> Result<Option<Pppoe>, Problem> {
-    let Some(block) = interface.block(&PPPOE) else {
-        return Ok(None);
-    };
-    let protocol: String = block.get(&PPPOE_AUTHENTICATION)?;
-    Ok(Some(Pppoe {
-        user_name: block.get(&PPPOE_USER_NAME)?,
-        password: block.find(&PPPOE_PASSWORD)?.map(Secret),
-        allows_pap: protocol != "chap",
-        allows_chap: protocol != "pap",
-        service_name: block.find(&PPPOE_SERVICE_NAME)?.unwrap_or_default(),
-        access_concentrator: block.find(&PPPOE_ACCESS_CONCENTRATOR)?,
-        echo_interval: block.get_seconds(&PPPOE_ECHO_INTERVAL)?,
-        echo_failures: block.get(&PPPOE_ECHO_FAILURES)?,
-        requested_mtu: build_mtu(interface)?,
-    }))
-}
-
-pub(super) fn build_ipv6_client(interface: &Block) -> Result<Option<Ipv6Client>, Problem> {
-    let Some(block) = enabled_ipv6_client(interface) else {
-        return Ok(None);
-    };
-    Ok(Some(Ipv6Client {
-        address_mode: block.get(&IPV6_ADDRESS_MODE)?,
-        requests_prefix: block.get(&PREFIX_DELEGATION)?,
-        prefix_length_hint: block.find(&PREFIX_LENGTH_HINT)?,
-        duid: configured_duid(block),
-        iaid: block.find(&IAID)?,
-    }))
-}
-
-fn configured_duid(client: &Block) -> Option<Vec<u8>> {
-    let bytes = parse_hex_bytes(client.value_texts(&DUID).next()?)?;
-    DUID_BYTES.contains(&bytes.len()).then_some(bytes)
 }
 
 pub(super) fn check_uplinks(router: &Router<'_>, findings: &mut Findings) {

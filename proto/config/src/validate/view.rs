@@ -21,16 +21,16 @@ use crate::schema::router::ROUTER;
 use crate::schema::routing::{HA, HA_ROUTING, ROUTING_DAEMON_PLACEMENT};
 use crate::valid::{NodeInterface, RoutingPlacement};
 
-pub(super) struct Router<'a> {
-    pub(super) block: &'a Block,
-    pub(super) nodes: Vec<Node<'a>>,
+pub(crate) struct Router<'a> {
+    pub(crate) block: &'a Block,
+    pub(crate) nodes: Vec<Node<'a>>,
 }
 
-pub(super) struct Node<'a> {
-    pub(super) block: &'a Block,
-    pub(super) name: &'a str,
+pub(crate) struct Node<'a> {
+    pub(crate) block: &'a Block,
+    pub(crate) name: &'a str,
     /// The enabled device-interfaces.
-    pub(super) devices: Vec<Device<'a>>,
+    pub(crate) devices: Vec<Device<'a>>,
     index: NodeLookupTables<'a>,
 }
 
@@ -43,43 +43,43 @@ struct NodeLookupTables<'a> {
 }
 
 /// The partly parsed view of an enabled device-interface.
-pub(super) struct Device<'a> {
-    pub(super) block: &'a Block,
-    pub(super) node: &'a str,
-    pub(super) name: &'a str,
+pub(crate) struct Device<'a> {
+    pub(crate) block: &'a Block,
+    pub(crate) node: &'a str,
+    pub(crate) name: &'a str,
     /// The `vrrp` block if VRRP is enabled, which makes the device shared.
-    pub(super) vrrp: Option<&'a Block>,
-    pub(super) interfaces: Vec<Interface<'a>>,
+    pub(crate) vrrp: Option<&'a Block>,
+    pub(crate) interfaces: Vec<Interface<'a>>,
 }
 
-pub(super) struct Interface<'a> {
-    pub(super) block: &'a Block,
-    pub(super) node: &'a str,
-    pub(super) name: &'a str,
+pub(crate) struct Interface<'a> {
+    pub(crate) block: &'a Block,
+    pub(crate) node: &'a str,
+    pub(crate) name: &'a str,
     /// The global interface ID (`global-id`).
-    pub(super) giid: Option<u16>,
-    pub(super) vlan: Option<u16>,
-    pub(super) is_shared_by_vrrp: bool,
+    pub(crate) giid: Option<u16>,
+    pub(crate) vlan: Option<u16>,
+    pub(crate) is_shared_by_vrrp: bool,
     /// Whether the interface's device has `type host`.
-    pub(super) is_host_veth: bool,
+    pub(crate) is_host_veth: bool,
     /// Whether the interface is derived from a `tunnel` entry.
-    pub(super) is_tunnel: bool,
-    pub(super) addresses: Vec<Address<'a>>,
+    pub(crate) is_tunnel: bool,
+    pub(crate) addresses: Vec<Address<'a>>,
 }
 
-pub(super) struct Address<'a> {
-    pub(super) block: &'a Block,
-    pub(super) ip: Option<IpAddr>,
-    pub(super) subnet: Option<IpNet>,
-    pub(super) gateway: Option<IpAddr>,
-    pub(super) per_node_ip: Option<IpAddr>,
+pub(crate) struct Address<'a> {
+    pub(crate) block: &'a Block,
+    pub(crate) ip: Option<IpAddr>,
+    pub(crate) subnet: Option<IpNet>,
+    pub(crate) gateway: Option<IpAddr>,
+    pub(crate) per_node_ip: Option<IpAddr>,
 }
 
-pub(super) fn router_views(authority: &Block) -> Vec<Router<'_>> {
+pub(crate) fn router_views(authority: &Block) -> Vec<Router<'_>> {
     authority.blocks(&ROUTER).map(router_view).collect()
 }
 
-pub(super) fn router_view(block: &Block) -> Router<'_> {
+pub(crate) fn router_view(block: &Block) -> Router<'_> {
     Router {
         block,
         nodes: block.blocks(&NODE).map(node_view).collect(),
@@ -135,12 +135,12 @@ fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
 }
 
 /// Whether a device-interface has `type host`.
-pub(super) fn is_host(device: &Block) -> bool {
+pub(crate) fn is_host(device: &Block) -> bool {
     device.value_texts(&DEVICE_TYPE).any(|it| it == "host")
 }
 
 /// Whether a device-interface is derived from a `tunnel` entry.
-pub(super) fn is_tunnel(device: &Block) -> bool {
+pub(crate) fn is_tunnel(device: &Block) -> bool {
     device.has(&crate::schema::tunnel::DERIVED_FROM_TUNNEL)
 }
 
@@ -160,21 +160,21 @@ fn address_view(block: &Block) -> Address<'_> {
 }
 
 impl<'a> Router<'a> {
-    pub(super) fn devices(&self) -> impl Iterator<Item = &Device<'a>> {
+    pub(crate) fn devices(&self) -> impl Iterator<Item = &Device<'a>> {
         self.nodes.iter().flat_map(|node| &node.devices)
     }
 
-    pub(super) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {
+    pub(crate) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {
         self.devices().flat_map(|device| &device.interfaces)
     }
 
-    pub(super) fn node(&self, name: &str) -> Option<&Node<'a>> {
+    pub(crate) fn node(&self, name: &str) -> Option<&Node<'a>> {
         self.nodes.iter().find(|node| node.name == name)
     }
 
     /// The counterpart of a shared `device` on the other node, which has the same VRID. If a node repeats the VRID, the
     /// name must match too.
-    pub(super) fn counterpart_device(&self, device: &Device<'_>) -> Option<&Device<'a>> {
+    pub(crate) fn counterpart_device(&self, device: &Device<'_>) -> Option<&Device<'a>> {
         let other = self.other_node(device.node)?;
         // Host interfaces pair by name, so that their sessions survive a failover.
         if is_host(device.block) {
@@ -192,28 +192,28 @@ impl<'a> Router<'a> {
         }
     }
 
-    pub(super) fn device_of(&self, interface: &Interface<'_>) -> Option<&Device<'a>> {
+    pub(crate) fn device_of(&self, interface: &Interface<'_>) -> Option<&Device<'a>> {
         let is_it = |it: &Interface<'_>| core::ptr::eq(it.block, interface.block);
         self.devices().find(|it| it.interfaces.iter().any(is_it))
     }
 
     /// Whether the node `name` copies its settings from the other node with the `mirror` leaf.
-    pub(super) fn node_copies_peer_settings(&self, name: &str) -> bool {
+    pub(crate) fn node_copies_peer_settings(&self, name: &str) -> bool {
         self.node(name).is_some_and(|node| node.block.has(&MIRROR))
     }
 
     /// Which nodes run the routing protocols; `None` if the setting is invalid.
-    pub(super) fn routing_daemon_placement(&self) -> Option<RoutingPlacement> {
+    pub(crate) fn routing_daemon_placement(&self) -> Option<RoutingPlacement> {
         let ha = self.block.child_or_self(&HA).child_or_self(&HA_ROUTING);
         ha.get_if_valid(&ROUTING_DAEMON_PLACEMENT)
     }
 
-    pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
+    pub(crate) fn has_own_address(&self, ip: IpAddr) -> bool {
         self.interfaces().any(|it| it.has_own_address(ip))
     }
 
     /// Whether `ip` is in a connected subnet.
-    pub(super) fn is_on_link(&self, ip: IpAddr) -> bool {
+    pub(crate) fn is_on_link(&self, ip: IpAddr) -> bool {
         self.interfaces().any(|it| it.subnet_of(ip).is_some())
     }
 
@@ -224,7 +224,7 @@ impl<'a> Router<'a> {
 
 impl<'a> Node<'a> {
     /// The Linux devices that only disabled device-interfaces name, sorted. A disabled host interface has none.
-    pub(super) fn disabled_linux_devices(&self) -> Vec<String> {
+    pub(crate) fn disabled_linux_devices(&self) -> Vec<String> {
         let name = |block: &Block| block.get_if_valid::<String>(&LINUX_DEVICE_NAME);
         let ports = self.block.blocks(&DEVICE_INTERFACE);
         let mut names: BTreeSet<_> = ports.filter(|it| !is_host(it)).filter_map(name).collect();
@@ -235,7 +235,7 @@ impl<'a> Node<'a> {
     }
 
     /// The subnets of the disabled device-interfaces, except those of interfaces with source NAT or a gateway.
-    pub(super) fn disabled_inner_subnets(&self) -> Vec<(types::Name, IpNet)> {
+    pub(crate) fn disabled_inner_subnets(&self) -> Vec<(types::Name, IpNet)> {
         let ports = self.block.blocks(&DEVICE_INTERFACE);
         let disabled = ports.filter(|it| self.device(it.key()).is_none());
         let mut all = Vec::new();
@@ -249,28 +249,28 @@ impl<'a> Node<'a> {
         all
     }
 
-    pub(super) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {
+    pub(crate) fn interfaces(&self) -> impl Iterator<Item = &Interface<'a>> {
         self.devices.iter().flat_map(|device| &device.interfaces)
     }
 
     /// The names of all network-interfaces, including those on disabled devices.
-    pub(super) fn configured_interface_names(&self) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn configured_interface_names(&self) -> impl Iterator<Item = &'a str> {
         let devices = self.block.blocks(&DEVICE_INTERFACE);
         devices
             .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
             .map(Block::key)
     }
 
-    pub(super) fn interface(&self, name: &str) -> Option<&Interface<'a>> {
+    pub(crate) fn interface(&self, name: &str) -> Option<&Interface<'a>> {
         let (device, interface) = *self.index.interfaces.get(name)?;
         self.devices.get(device)?.interfaces.get(interface)
     }
 
-    pub(super) fn device(&self, name: &str) -> Option<&Device<'a>> {
+    pub(crate) fn device(&self, name: &str) -> Option<&Device<'a>> {
         self.devices.get(*self.index.devices.get(name)?)
     }
 
-    pub(super) fn has_duplicate_vrid(&self, vrid: u8) -> bool {
+    pub(crate) fn has_duplicate_vrid(&self, vrid: u8) -> bool {
         self.index.vrids.get(&vrid).is_some_and(|it| it.len() > 1)
     }
 }
@@ -278,7 +278,7 @@ impl<'a> Node<'a> {
 impl<'a> Device<'a> {
     /// The network-interface that carries the device's VRRP advertisements, chosen as in
     /// [`DeviceInterface::vrrp_advertising_interface`](crate::valid::DeviceInterface::vrrp_advertising_interface).
-    pub(super) fn vrrp_advertising_interface(&self) -> Option<&Interface<'a>> {
+    pub(crate) fn vrrp_advertising_interface(&self) -> Option<&Interface<'a>> {
         let named: Option<u16> = self.vrrp?.get_if_valid(&VRRP_VLAN);
         let lowest = |can_send: fn(&Address<'_>) -> bool| {
             let interfaces = self.interfaces.iter();
@@ -290,11 +290,11 @@ impl<'a> Device<'a> {
             .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
     }
 
-    pub(super) fn is_same_device(&self, other: &Device<'_>) -> bool {
+    pub(crate) fn is_same_device(&self, other: &Device<'_>) -> bool {
         core::ptr::eq(self.block, other.block)
     }
 
-    pub(super) fn vrid(&self) -> Option<u8> {
+    pub(crate) fn vrid(&self) -> Option<u8> {
         self.vrrp?.get_if_valid(&VRID)
     }
 }
@@ -302,40 +302,40 @@ impl<'a> Device<'a> {
 impl Interface<'_> {
     /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, host
     /// interfaces or tunnels.
-    pub(super) const fn can_be_counterpart_of(&self, other: &Interface<'_>) -> bool {
+    pub(crate) const fn can_be_counterpart_of(&self, other: &Interface<'_>) -> bool {
         self.is_shared_by_vrrp && other.is_shared_by_vrrp
             || self.is_host_veth && other.is_host_veth
             || self.is_tunnel && other.is_tunnel
     }
 
     /// Whether the interface has a static IPv4 address if `v4` is set, or else a static IPv6 address.
-    pub(super) fn has_static_address_of_family(&self, v4: bool) -> bool {
+    pub(crate) fn has_static_address_of_family(&self, v4: bool) -> bool {
         let mut addresses = self.addresses.iter().filter_map(|it| it.ip);
         addresses.any(|ip| ip.is_ipv4() == v4)
     }
 
     /// The first subnet of this interface that contains `ip`.
-    pub(super) fn subnet_of(&self, ip: IpAddr) -> Option<IpNet> {
+    pub(crate) fn subnet_of(&self, ip: IpAddr) -> Option<IpNet> {
         let mut subnets = self.addresses.iter().filter_map(|address| address.subnet);
         subnets.find(|subnet| subnet.contains(&ip))
     }
 
     /// Whether this interface has a virtual address in the subnet of `neighbour` without a per-node (utility) address
     /// beside it.
-    pub(super) fn lacks_per_node_ip_in_subnet_of(&self, neighbour: IpAddr) -> bool {
+    pub(crate) fn lacks_per_node_ip_in_subnet_of(&self, neighbour: IpAddr) -> bool {
         let mut virtual_only = self.addresses.iter().filter(|it| it.per_node_ip.is_none());
         virtual_only.any(|it| it.subnet.is_some_and(|subnet| subnet.contains(&neighbour)))
     }
 
     /// Whether `ip` is an address or utility address of this interface.
-    pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
+    pub(crate) fn has_own_address(&self, ip: IpAddr) -> bool {
         self.addresses
             .iter()
             .any(|address| address.ip == Some(ip) || address.per_node_ip == Some(ip))
     }
 
     /// The interface's node, name and global ID, by which the validated configuration refers to it.
-    pub(super) fn to_node_interface(&self) -> Result<NodeInterface, Problem> {
+    pub(crate) fn to_node_interface(&self) -> Result<NodeInterface, Problem> {
         let missing = || self.block.missing_leaf_problem(&GLOBAL_INTERFACE_ID);
         Ok(NodeInterface {
             node: self.node.into(),
@@ -346,7 +346,7 @@ impl Interface<'_> {
 }
 
 impl<'a> Router<'a> {
-    pub(super) fn resolve_node_reference(
+    pub(crate) fn resolve_node_reference(
         &self,
         block: &Block,
         leaf: &'static Leaf,
@@ -358,7 +358,7 @@ impl<'a> Router<'a> {
     }
 
     /// Resolves the network-interface that `block` refers to by its `node` and `interface` leaves.
-    pub(super) fn named_interface(
+    pub(crate) fn named_interface(
         &self,
         block: &Block,
         node: &'static Leaf,
@@ -373,7 +373,7 @@ impl<'a> Router<'a> {
             })
     }
 
-    pub(super) fn counterpart_interface(
+    pub(crate) fn counterpart_interface(
         &self,
         interface: &Interface<'_>,
     ) -> Option<&Interface<'a>> {

@@ -10,7 +10,7 @@ use crate::schema::interface::{
     ACCEPT_MODE, OTHER_ROUTER, OTHER_ROUTER_ADDRESS, UNICAST_PEER, VRRP, VRRP_PRIORITY,
     VRRP_UNICAST_PEER_ADDRESS, VRRP_VLAN,
 };
-use crate::schema::router::REDUNDANCY_GROUP;
+use crate::schema::redundancy::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
 
 /// The maximum number of VRRP unicast peers; each gets every advertisement and is resolved once a second.

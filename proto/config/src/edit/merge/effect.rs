@@ -11,8 +11,8 @@ use super::MergeSide;
 use crate::candidate::Block;
 use crate::edit::Path;
 use crate::schema::{
-    Branch, Leaf, access, alarm, api, authority, dhcp, firewall, metrics, nat, router,
-    session_records, shaping, telemetry,
+    Branch, Leaf, access, alarm, api, authority, dns, firewall, metrics, nat, router,
+    service_route, session_records, shaping, telemetry,
 };
 
 /// The branches that decide about no flow.
@@ -30,7 +30,7 @@ static NOT_POLICY: [&Branch; 15] = [
     &alarm::OVERLOAD_ALARM_THRESHOLDS,
     &access::ACCESS,
     &access::PASSWORD_POLICY,
-    &dhcp::DNS,
+    &dns::DNS,
     &shaping::SHAPING,
 ];
 /// The lists whose entries act only through a reference to their name.
@@ -41,7 +41,7 @@ static DEFINITIONS: [&Branch; 4] = [
     &authority::SERVICE_POLICY,
 ];
 /// The containers whose presence means nothing.
-static GROUPS: [&Branch; 3] = [&authority::AUTHORITY, &firewall::FIREWALL, &metrics::SYSTEM];
+static GROUPS: [&Branch; 3] = [&authority::AUTHORITY, &firewall::FIREWALL, &router::SYSTEM];
 
 /// More pairs of changed rules, or of their values, are taken to overlap without a comparison.
 const MAX_COMPARED_PAIRS: usize = 1_000;
@@ -117,9 +117,9 @@ impl<'a> Effect<'a> {
         };
         let branch = block.branch;
         if branch.is_one_of(&[&authority::SERVICE])
-            || branch.is_one_of(&[&router::SERVICE_ROUTE])
+            || branch.is_one_of(&[&service_route::SERVICE_ROUTE])
                 && block
-                    .first_value(&router::SERVICE_NAME)
+                    .first_value(&service_route::SERVICE_NAME)
                     .is_some_and(is_new_service)
         {
             return Self::NewService;

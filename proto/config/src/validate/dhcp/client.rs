@@ -1,48 +1,15 @@
-//! Validates and builds the settings of the DHCP client.
+//! Validates the settings of the DHCP client.
 
-use std::collections::BTreeMap;
-
-use super::is_client;
-use super::options::{encode_custom_option, parse_hex_bytes};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
-use crate::schema::dhcp::CUSTOM_OPTION_CODE;
+use crate::schema::dhcp::{CUSTOM_OPTION_CODE, encode_custom_option, is_client};
 use crate::schema::dhcp_client::{
-    ARP_PROBE_NEW_ADDRESS, CLIENT_CUSTOM_OPTION, CLIENT_SETTINGS, REQUEST_OPTION,
-    SENT_CLIENT_IDENTIFIER, SENT_HOST_NAME, SENT_VENDOR_CLASS, USE_CLASSLESS_ROUTES, USE_MTU,
+    CLIENT_CUSTOM_OPTION, CLIENT_SETTINGS, SENT_CLIENT_IDENTIFIER, client_identifier_bytes,
 };
 use crate::valid::DhcpClient;
 
 /// The maximum encoded size of the configured options, so that a request fits into the smallest MTU.
 const MAX_TOTAL_OPTION_BYTES: usize = 800;
-
-pub(in crate::validate) fn build_dhcp_client(interface: &Block) -> Result<DhcpClient, Problem> {
-    let block = interface.child_or_self(&CLIENT_SETTINGS);
-    let mut options = BTreeMap::new();
-    for (code, leaf) in [(12, &SENT_HOST_NAME), (60, &SENT_VENDOR_CLASS)] {
-        let text = block.find::<String>(leaf)?;
-        options.extend(text.map(|it| (code, it.into_bytes())));
-    }
-    for custom in block.blocks(&CLIENT_CUSTOM_OPTION) {
-        let code = custom.get(&CUSTOM_OPTION_CODE)?;
-        options.insert(code, encode_custom_option(custom)?);
-    }
-    Ok(DhcpClient {
-        identifier: client_identifier_bytes(block),
-        options,
-        requested_options: block.get_all(&REQUEST_OPTION)?,
-        arp_probes_new_address: block.get(&ARP_PROBE_NEW_ADDRESS)?,
-        uses_classless_routes: block.get(&USE_CLASSLESS_ROUTES)?,
-        uses_leased_mtu: block.get(&USE_MTU)?,
-    })
-}
-
-fn client_identifier_bytes(block: &Block) -> Option<Vec<u8>> {
-    let text = block.value_texts(&SENT_CLIENT_IDENTIFIER).next()?;
-    let bytes = parse_hex_bytes(text).filter(|it| it.len() > 1);
-    Some(bytes.unwrap_or_else(|| text.into()))
-}
 
 pub(super) fn check_dhcp_client(interface: &Block, findings: &mut Findings) {
     let Some(block) = interface.block(&CLIENT_SETTINGS) else {
@@ -67,7 +34,7 @@ pub(super) fn check_dhcp_client(interface: &Block, findings: &mut Findings) {
             findings.error(problem);
         }
     }
-    if build_dhcp_client(interface)
+    if DhcpClient::from_block(block)
         .is_ok_and(|it| encoded_options_len(&it) > MAX_TOTAL_OPTION_BYTES)
     {
         let reason = format!("its options have more than {MAX_TOTAL_OPTION_BYTES} bytes");

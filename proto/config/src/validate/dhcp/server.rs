@@ -1,21 +1,18 @@
-//! Validates and builds the pools and static assignments of DHCP servers.
+//! Validates the pools and static assignments of DHCP servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 
-use super::{dhcp_server_entries, options};
+use super::options;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::problem::Problem;
 use crate::schema::dhcp::{
-    ADDRESS_POOL, ASSIGNED_ADDRESS, ASSIGNED_HOST_NAME, CLIENT_IDENTIFIER, END_ADDRESS,
-    LINK_LAYER_ADDRESS, MAX_LEASE_TIME, MAX_LEASES_PER_HOST, SERVER_NAME, START_ADDRESS,
-    STATIC_ASSIGNMENT,
+    ADDRESS_POOL, ASSIGNED_ADDRESS, END_ADDRESS, START_ADDRESS, STATIC_ASSIGNMENT,
+    client_identity_of, dhcp_server_entries, server_subnet,
 };
-use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
-use crate::valid::{DhcpAssignment, DhcpClientIdentity, DhcpOptions, DhcpPool, DhcpServer};
+use crate::valid::{DhcpOptions, DhcpServer};
 use crate::validate::view::Router;
 
 /// The maximum number of addresses in all DHCP pools of a node, which bounds the size of the lease file.
@@ -23,68 +20,6 @@ const MAX_POOL_ADDRESSES: u64 = 65_536;
 /// The maximum number of static routes for one DHCP client, so that a reply fits into one packet.
 const MAX_CLIENT_ROUTES: usize = 24;
 const MAX_CUSTOM_OPTION_BYTES: usize = 400;
-
-pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpServer, Problem> {
-    let (mut pools, mut static_assignments) = (Vec::new(), BTreeMap::new());
-    let mut assign = |parent: &Block, inherited: &DhcpOptions| {
-        for block in parent.blocks(&STATIC_ASSIGNMENT) {
-            let assignment = DhcpAssignment {
-                host: client_identity_of(block)?,
-                host_name: block.find(&ASSIGNED_HOST_NAME)?,
-                options: inherited.overridden_by(&options::build_dhcp_options(block)?),
-            };
-            static_assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
-        }
-        Ok::<_, Problem>(())
-    };
-    assign(entry, &DhcpOptions::default())?;
-    for pool in entry.blocks(&ADDRESS_POOL) {
-        let options = options::build_dhcp_options(pool)?;
-        assign(pool, &options)?;
-        pools.push(DhcpPool {
-            range: pool.get(&START_ADDRESS)?..=pool.get(&END_ADDRESS)?,
-            options,
-        });
-    }
-    Ok(DhcpServer {
-        address: server_subnet(address, entry)?,
-        lease_seconds: entry.get(&MAX_LEASE_TIME)?,
-        max_leases_per_host: entry.find(&MAX_LEASES_PER_HOST)?,
-        name: entry.find(&SERVER_NAME)?,
-        options: options::build_dhcp_options(entry)?,
-        pools,
-        static_assignments,
-    })
-}
-
-fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
-    let net = address
-        .get_if_valid(&IP_ADDRESS)
-        .zip(address.get_if_valid(&PREFIX_LENGTH))
-        .and_then(|(ip, length)| Ipv4Net::new(ip, length).ok());
-    net.ok_or_else(|| {
-        entry.block_problem(
-            "a DHCP server needs an IPv4 subnet",
-            "put it below an IPv4 address with a prefix-length",
-        )
-    })
-}
-
-fn client_identity_of(assignment: &Block) -> Result<DhcpClientIdentity, Problem> {
-    let identifier = assignment.get_if_valid::<String>(&CLIENT_IDENTIFIER);
-    match (assignment.get_if_valid(&LINK_LAYER_ADDRESS), identifier) {
-        (Some(mac), None) => Ok(DhcpClientIdentity::Mac(mac)),
-        (None, Some(id)) => Ok(DhcpClientIdentity::Identifier(
-            options::parse_hex_bytes(&id)
-                .filter(|bytes| bytes.len() > 1)
-                .unwrap_or_else(|| id.into_bytes()),
-        )),
-        _ => Err(assignment.block_problem(
-            "it must identify one host",
-            "set either link-layer-address or client-identifier",
-        )),
-    }
-}
 
 pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
     let addresses = router.interfaces().flat_map(|it| &it.addresses);
@@ -117,7 +52,7 @@ pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
                     .sum();
                 it.routes.len() > MAX_CLIENT_ROUTES || custom_bytes > MAX_CUSTOM_OPTION_BYTES
             };
-            if build_dhcp_server(address, entry)
+            if DhcpServer::from_block(entry, address)
                 .is_ok_and(|server| server.all_option_sets().any(is_too_long))
             {
                 findings.error(entry.block_problem(format!("a client would get more than {MAX_CLIENT_ROUTES} routes or {MAX_CUSTOM_OPTION_BYTES} bytes of custom options"), "remove some"));

@@ -2,8 +2,7 @@
 
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::keyword::OspfAuthenticationType as Type;
-use crate::schema::ospf;
+use crate::schema::ospf::{self, OspfAuthenticationType as Type};
 use crate::schema::routing::{HA, HA_ROUTING, STALE_FIB_HOLD_TIME};
 use crate::valid::GracefulRestartMode;
 

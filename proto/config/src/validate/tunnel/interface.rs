@@ -24,7 +24,7 @@ const DEFAULT_WIREGUARD_MTU: u16 = 1_420;
 const DEFAULT_IPSEC_MTU: u16 = 1_400;
 
 /// The global ID of a tunnel's interface. The next ID belongs to the link for its encrypted packets.
-pub(in crate::validate) fn global_id_of(tunnel: &Block) -> u16 {
+pub(crate) fn global_id_of(tunnel: &Block) -> u16 {
     // Derived IDs are even, so that two tunnels never overlap by one.
     let derived = || u16::try_from(derive_global_id(tunnel.key(), 0)).unwrap_or(u16::MAX) & !1;
     tunnel
@@ -32,7 +32,7 @@ pub(in crate::validate) fn global_id_of(tunnel: &Block) -> u16 {
         .unwrap_or_else(derived)
 }
 
-pub(in crate::validate) fn mtu_of(tunnel: &Block) -> u16 {
+pub(crate) fn mtu_of(tunnel: &Block) -> u16 {
     let default = tunnel
         .block(&IPSEC)
         .map_or(DEFAULT_WIREGUARD_MTU, |_| DEFAULT_IPSEC_MTU);
