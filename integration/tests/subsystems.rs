@@ -11,7 +11,13 @@ type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn subsystems_have_no_import_cycle() {
-    for directory in ["forwarding/src", "node/src", "ops/src", "raft/src"] {
+    for directory in [
+        "forwarding/src",
+        "node/src",
+        "node/features/src",
+        "ops/src",
+        "raft/src",
+    ] {
         let imports = read_import_graph(&workspace_root().join(directory));
         assert!(imports.values().flatten().count() > 5, "{imports:?}");
         for name in imports.values().flatten() {

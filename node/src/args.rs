@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use admin::bootstrap;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-
-use crate::bootstrap;
 
 /// Two Linux machines, one gateway: a highly available, session-aware router.
 #[derive(Debug, Parser)]
@@ -100,14 +99,14 @@ pub(crate) enum Command {
         directory: PathBuf,
     },
     /// Review the candidate that a node writes to standard input.
-    #[command(name = crate::review::child::COMMAND, hide = true)]
+    #[command(name = review::child::COMMAND, hide = true)]
     ReviewCandidate,
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
     #[command(flatten)]
     Diagnostic(cli::DiagnosticCommand),
     /// Check the kernel, privileges, devices and daemons, and print a fix for each problem.
-    Doctor(crate::doctor::DoctorArgs),
+    Doctor(admin::doctor::DoctorArgs),
     /// Show the state of a running node.
     #[command(subcommand)]
     Show(cli::ShowCommand),

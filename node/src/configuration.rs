@@ -1,6 +1,5 @@
 //! Obtains the committed configuration and applies it to this node.
 
-pub(crate) mod boot_sysctls;
 pub(crate) mod cache;
 pub(crate) mod confirm;
 mod deadline;

@@ -18,7 +18,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conditions::TrackedConditionStatus;
 use config::Valid;
+use context::identity::{NodeIdentity, is_voter};
+use context::inputs::{InputChanged, WatchedInputs};
+use context::peer::status_message;
+use context::roles::GroupRoles;
+use context::running::RunningConfig;
+use features::sessions::drift::DriftStatus;
 use ha::readiness::{MAX_READY_REPLICATION_LAG, RaftGroupFacts, TableSummary};
 use ha::report::MAX_REPORT_AGE;
 use ha::verdict::{Maintenance, NodeFacts, PairFacts, Verdict, VerdictReport};
@@ -26,17 +33,9 @@ use ha::{NodeRole, ReadinessAssessment, ReadinessFacts};
 use raft::{Cluster, GroupStatus, Health};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
-use types::{Instant, Name, Revision};
-
-use crate::configuration::running::RunningConfig;
-use crate::peer::status_message;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::{NodeIdentity, is_voter};
-use crate::replication::drift::DriftStatus;
-use crate::roles::GroupRoles;
-use conditions::TrackedConditionStatus;
 use storage::DiskAlarm;
 use traffic::accepted_packet_counts;
+use types::{Instant, Name, Revision};
 
 /// How often the status report is sent to the peer when nothing changes.
 const PEER_STATUS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,14 +91,14 @@ pub(crate) struct HealthMonitor {
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) session_table_drift: watch::Receiver<DriftStatus>,
-    pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
+    pub(crate) routing: watch::Receiver<features::routing::RoutingSnapshot>,
     pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
     pub(crate) snapshot_sender: watch::Sender<HealthSnapshot>,
     pub(crate) data_directory: PathBuf,
     pub(crate) startup_config: Arc<Valid>,
     /// Virtual addresses that are also configured in the kernel.
     pub(crate) virtual_ips_in_kernel: watch::Receiver<Vec<String>>,
-    pub(crate) service_report: watch::Receiver<measured::ServiceHealthReport>,
+    pub(crate) service_report: watch::Receiver<context::faults::ServiceHealthReport>,
     pub(crate) evaluation_triggers: WatchedInputs,
     pub(crate) state: HealthMonitorState,
 }

@@ -16,38 +16,25 @@
 //! process plan probe generate  configuration compilers and utilities
 //! ```
 
-mod address_sets;
 mod api;
 mod args;
-mod bootstrap;
 mod configuration;
-mod dhcp;
-mod doctor;
 mod generate;
 mod health;
-mod local_services;
 mod monitoring;
-mod multicast;
-mod peer;
-mod plan;
+mod peer_calls;
 mod probe;
 mod process;
 mod quorum;
 mod records;
 mod redundancy;
-mod replication;
-mod review;
-mod roles;
-mod routing;
+
+mod role_history;
 mod rule_log;
-mod session_records;
 mod shutdown;
 mod snmp;
-mod state_file;
 mod status;
 mod telemetry;
-mod tunnels;
-mod uplinks;
 mod wiring;
 mod witness;
 
@@ -55,12 +42,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use admin::bootstrap::node_toml::read_bootstrap;
+use admin::client_command::run_client_command;
+use admin::{bootstrap, doctor};
 use anyhow::Context;
-use clap::CommandFactory as _;
-
-use crate::bootstrap::node_toml::read_bootstrap;
-use crate::process::client::run_client_command;
 use args::{Arguments, Command};
+use clap::CommandFactory as _;
 
 /// How long process exit waits for blocking system calls that are still running.
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -141,7 +128,7 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(diverged) =
-                error.downcast_ref::<replication::divergence::StateDivergedError>()
+                error.downcast_ref::<features::sessions::divergence::StateDivergedError>()
             {
                 let refused = diverged.exec_self();
                 eprintln!("error: automatic restart failed: {refused}; start the node manually");

@@ -21,7 +21,6 @@ use std::path::PathBuf;
 
 use runtime::Subsystem;
 
-use crate::peer::rpc::PeerClient;
 use crate::records::{MonitoringStoreChannels, MonitoringStores};
 use crate::status::NodeView;
 
@@ -29,7 +28,6 @@ use crate::status::NodeView;
 pub(crate) struct MonitoringContext {
     pub(crate) view: NodeView,
     pub(crate) stores: MonitoringStores,
-    pub(crate) peer: PeerClient,
 }
 
 pub(crate) fn start(

@@ -6,15 +6,16 @@
 //! target gets an ICMP echo through the kernel.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::IntoRawFd as _;
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, Node, Router};
+use plan::neighbors::{OnLinkSource, find_on_link_source};
 use pnet_datalink::Channel;
 use runtime::Clock;
 use socket2::{Domain, Protocol, Socket, Type};
-use types::{MacAddr, Name, VlanId};
+use types::{MacAddr, Name};
 use wire::icmp::EchoCodec;
 use wire::presence;
 
@@ -38,16 +39,6 @@ enum ProbeMethod {
     Kernel,
     /// One of the router's own addresses. It is not probed, because a reply would prove nothing about the network.
     OwnAddress,
-}
-
-/// The data-plane interface and source address from which an on-link target is probed.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct OnLinkSource {
-    /// The name of the Linux device from which the probe is sent.
-    pub(crate) device: String,
-    pub(crate) vlan: VlanId,
-    /// This node's own address on the interface, or the unspecified address if it has none.
-    pub(crate) source: IpAddr,
 }
 
 impl ProbeDestination {
@@ -89,39 +80,6 @@ impl ProbeDestination {
             false
         })
     }
-}
-
-/// The unspecified address of the target's family, the probe source for a node without an address (RFC 5227, RFC 4862).
-const fn unspecified_address_for(target: IpAddr) -> IpAddr {
-    match target {
-        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-    }
-}
-
-/// Finds the data-plane interface of `node` whose subnet contains `address`.
-pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLinkSource> {
-    for device in node.device_interfaces.iter().filter(|it| !it.is_tunnel) {
-        // Like a tunnel, a PPPoE line has neither ARP nor Neighbor Discovery.
-        for interface in device
-            .network_interfaces
-            .iter()
-            .filter(|it| it.pppoe.is_none())
-        {
-            let mut addresses = interface.addresses.iter().map(|it| it.interface);
-            if let Some(own) =
-                addresses.find(|it| it.subnet().is_some_and(|net| net.contains(&address)))
-            {
-                let source = own.utility.or((!device.is_shared()).then_some(own.ip));
-                return Some(OnLinkSource {
-                    device: device.linux_device_name.clone(),
-                    vlan: interface.vlan,
-                    source: source.unwrap_or_else(|| unspecified_address_for(address)),
-                });
-            }
-        }
-    }
-    None
 }
 
 fn is_own_address(address: IpAddr, router: &Router) -> bool {
@@ -198,6 +156,8 @@ fn wait_for_reply(clock: Clock, mut read: impl FnMut() -> io::Result<bool>) -> i
 
 #[cfg(test)]
 mod tests {
+    use types::VlanId;
+
     use super::*;
 
     #[test]

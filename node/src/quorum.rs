@@ -8,20 +8,20 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use config::bootstrap::WithoutQuorumPolicy;
+use context::identity::{NodeIdentity, Peer};
+use context::inputs::{InputChanged, WatchedInputs};
+use context::roles::GroupRoles;
+use context::running::RunningConfig;
 use ha::quorum_policy::{
     Action, Event, ForceQuorumMachine, QuorumDecision, QuorumFacts, QuorumLossPolicy, WaitReason,
 };
+use probes::{ProbeRunner, ProbeTarget};
 use raft::{ControlGroupHandle, Health, MemberKind};
 use raft_state::ForcedQuorumReason;
 use runtime::{Actor, Clock, actor, watch};
 use types::{Instant, Name};
 
-use crate::configuration::running::RunningConfig;
 use crate::probe::ProbeDestination;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::{NodeIdentity, Peer};
-use crate::roles::GroupRoles;
-use probes::{ProbeRunner, ProbeTarget};
 
 /// The quorum monitor's sampling interval while there is a quorum and the peer is reachable.
 const HEALTHY_POLL_INTERVAL: Duration = Duration::from_secs(1);

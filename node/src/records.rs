@@ -1,8 +1,6 @@
-//! Handles to the event journal, the metric store and the traffic totals, which the monitoring tasks fill.
+//! Handles to the event journal and the metric store, which the monitoring tasks fill.
 
-pub(crate) mod clients;
 pub(crate) mod role_events;
-pub(crate) mod traffic;
 pub(crate) mod writer;
 
 use std::collections::BTreeMap;
@@ -15,16 +13,14 @@ use archive::JournalFile;
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
-use runtime::files;
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, MailboxSender, watch};
+use runtime::{Mailbox, MailboxSender, files, watch};
 use tokio::sync::oneshot;
 use types::{Instant, Rate, TokenBucket};
-
-use traffic::TrafficSummary;
 use writer::{Archive, ArchiveJob};
 
-use crate::peer::rpc::MAX_JOURNAL_BATCH;
+/// Maximum number of journal entries in one reply to the peer, kept small because heartbeats share the link.
+pub(crate) const MAX_JOURNAL_BATCH: usize = 500;
 
 /// Capacity of the journal task's input queue. Audit entries never wait for space: excess ones are dropped, and their
 /// number is recorded.
@@ -40,8 +36,6 @@ const EVENT_RATE_LIMIT: Rate = Rate::new(Duration::from_secs(30), 1_000);
 pub(crate) const LOGIN_AUDIT_PREFIX: &str = "Login";
 
 pub(crate) const RECOVER_SESSION_AUDIT_PREFIX: &str = "RecoverSession";
-
-pub(crate) const PEER_PATH_EVENT_PREFIX: &str = "the path to peer";
 
 pub(crate) enum JournalInput {
     /// An entry from this node, with an optional channel that is notified once the entry is published.
@@ -72,7 +66,6 @@ pub(crate) type SharedJournalFile = Arc<tokio::sync::Mutex<Option<JournalFile>>>
 pub(crate) struct MonitoringStores {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
-    pub(crate) traffic: watch::Receiver<TrafficSummary>,
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
     /// The journal version vector in the peer's last request.
     pub(crate) peer_version_vector: watch::Sender<VersionVector>,
@@ -110,19 +103,17 @@ pub(crate) struct MetricStoreStats {
 pub(crate) struct MonitoringStoreChannels {
     pub(crate) snapshot: watch::Sender<JournalSnapshot>,
     pub(crate) store_stats: watch::Sender<MetricStoreStats>,
-    pub(crate) traffic: watch::Sender<TrafficSummary>,
     pub(crate) journal_inputs: Mailbox<JournalInput>,
     pub(crate) archive_jobs: Mailbox<ArchiveJob>,
     pub(crate) journal_file: SharedJournalFile,
 }
 
 impl MonitoringStores {
-    /// Returns a read-only handle to the journal, the metric store's statistics and the traffic totals.
+    /// Returns a read-only handle to the journal and the metric store's statistics.
     pub(crate) fn reader(&self) -> MonitoringReader {
         MonitoringReader {
             snapshot: self.snapshot.clone(),
             store_stats: self.store_stats.clone(),
-            traffic: self.traffic.clone(),
             journal_inputs: self.journal_inputs.clone(),
         }
     }
@@ -133,7 +124,6 @@ impl MonitoringStores {
         let ends = MonitoringStoreChannels {
             snapshot: watch::Sender::default(),
             store_stats: watch::Sender::default(),
-            traffic: watch::Sender::default(),
             journal_inputs: queued_inputs,
             archive_jobs: queued_jobs,
             journal_file: Arc::default(),
@@ -141,7 +131,6 @@ impl MonitoringStores {
         let records = Self {
             snapshot: ends.snapshot.subscribe(),
             store_stats: ends.store_stats.subscribe(),
-            traffic: ends.traffic.subscribe(),
             journal_inputs,
             peer_version_vector: watch::Sender::default(),
             archive_jobs,
@@ -272,12 +261,11 @@ pub(crate) fn events_after<'a>(
     news
 }
 
-/// Read access to the journal, the metric store's statistics and the traffic totals.
+/// Read access to the journal and the metric store's statistics.
 #[derive(Clone)]
 pub(crate) struct MonitoringReader {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
-    pub(crate) traffic: watch::Receiver<TrafficSummary>,
     journal_inputs: MailboxSender<JournalInput>,
 }
 

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use context::format;
+use context::running::RunningConfig;
 use forwarding::stats::rule_log::RuleLog;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
 use types::{DropReason, Instant, Name};
-
-use crate::configuration::running::RunningConfig;
-use crate::process::format;
 
 const LOG_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
+use admin::bootstrap::removed::{MemberRemovedError, RemovalWatch};
 use anyhow::{Context, bail};
-use runtime::{MailboxSender, Subsystem, TaskExit, watch};
+use context::roles::GroupRoles;
+use features::sessions::divergence::{DivergenceMonitor, StateDivergedError};
+use runtime::{Subsystem, TaskExit};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 use types::SwitchoverReason;
-
-use crate::bootstrap::removed::{MemberRemovedError, RemovalWatch};
-use crate::replication::divergence::{DivergenceMonitor, StateDivergedError};
-use crate::roles::GroupRoles;
-use crate::routing;
 
 /// Time allowed for the tasks to stop. A redundancy group resigns within one advertisement interval, and the stores
 /// have no unwritten data.
@@ -29,17 +26,13 @@ const ROUTING_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct ShutdownSteps {
     pub(crate) roles: GroupRoles,
     pub(crate) is_single_node: bool,
-    pub(crate) routing: (
-        watch::Receiver<routing::RoutingSnapshot>,
-        MailboxSender<routing::RoutingCommand>,
-    ),
+    pub(crate) routing: features::routing::Routing,
 }
 
 impl ShutdownSteps {
     /// Hands over the active role, and only then notifies the routing neighbours, because they must keep sending to
     /// this node until the role has moved.
     async fn run(self) {
-        let (view, commands) = self.routing;
         self.roles.hand_over_all(HANDOVER_TIMEOUT).await;
         let role = self.roles.first();
         if let Some(role) = role.filter(|role| self.is_single_node && role.is_active()) {
@@ -51,15 +44,7 @@ impl ShutdownSteps {
                 .min(MAX_WAIT_FOR_VRRP_TAKEOVER);
             role.hand_over(SwitchoverReason::Stop, skew).await;
         }
-        if !view.get().must_tell_neighbors_on_stop {
-            return;
-        }
-        let (done, is_done) = oneshot::channel();
-        let notified = async {
-            let leave = routing::RoutingCommand::NotifyShutdown(done);
-            commands.send(leave).await.ok()?;
-            is_done.await.ok()
-        };
+        let notified = self.routing.notify_neighbors_of_shutdown();
         let _in_time = tokio::time::timeout(ROUTING_STOP_TIMEOUT, notified).await;
     }
 }

@@ -14,7 +14,8 @@ use std::io;
 use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
-use config::valid::{HostServiceType, Node, Snmp};
+use config::valid::Snmp;
+use context::inputs::WatchedInputs;
 use runtime::actor::{Actor, Event};
 use runtime::daemon::{Namespace, Supervisor};
 use tokio::task::JoinSet;
@@ -23,7 +24,6 @@ use types::Instant;
 use self::relay::{Relay, Request};
 use self::snmpd::Installation;
 use self::subagent::Subagent;
-use crate::process::inputs::WatchedInputs;
 use crate::status::NodeView;
 
 /// The interval at which sockets that could not be opened, or have lost their device, are opened again.
@@ -32,12 +32,6 @@ const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const START_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long to wait for the exit status of an snmpd that has closed its socket.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Whether an interface of `node` offers SNMP.
-pub(crate) fn is_offered(node: &Node) -> bool {
-    let mut services = crate::plan::network_interfaces(node).flat_map(|it| &it.host_services);
-    services.any(|it| it.kind == HostServiceType::Snmp && it.is_enabled)
-}
 
 pub(crate) enum Message {
     InputChanged,
@@ -104,7 +98,7 @@ impl SnmpAgent {
         Self {
             inputs: WatchedInputs::default()
                 .with(view.running_config.clone())
-                .with(view.local_services.clone()),
+                .with(view.features.local_services.watch()),
             installation: Installation::new(bootstrap, &view.identity),
             daemon: Supervisor::new("snmpd".to_owned(), snmpd::SUPERVISOR_POLICY, view.clock),
             settings: None,
@@ -121,7 +115,7 @@ impl SnmpAgent {
         let valid = self.view.valid_config();
         let located = self.view.identity.find_router_and_node(&valid).ok();
         let settings = located
-            .filter(|(_, node)| is_offered(node))
+            .filter(|(_, node)| plan::host_services::offers_snmp(node))
             .map(|(router, _)| router.snmp.clone());
         if settings != self.settings {
             // A new supervisor has no restart delay and no past failure.
@@ -142,7 +136,7 @@ impl SnmpAgent {
         };
         let listening = self
             .relay
-            .listen_on(&self.view.local_services.get().snmp_addresses);
+            .listen_on(&self.view.features.local_services.get().snmp_addresses);
         if self.daemon.is_start_due()
             && let Err(error) = self.start(settings).await
         {

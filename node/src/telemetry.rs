@@ -17,20 +17,20 @@ pub(crate) mod subscriber;
 use std::sync::Arc;
 use std::time::Duration;
 
+use collect::all_measures;
+use context::format::count_to_f64;
 use futures::future::BoxFuture;
+use moved_sessions::WebSocketMigrationTimes;
 use recovery::Cursor;
 use runtime::actor::{Actor, Event};
 use runtime::{Subsystem, watch};
+use spans::{trace_config_apply, trace_session_setups};
 use telemetry::{MetricValue, Resource};
 use types::{Instant, Revision};
 
-use crate::process::format::count_to_f64;
 use crate::records::events_after;
 use crate::status::NodeView;
 use crate::status::readings::all_metric_readings;
-use collect::all_measures;
-use moved_sessions::WebSocketMigrationTimes;
-use spans::{trace_config_apply, trace_session_setups};
 
 const EXPORT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for exporting queued data when the node stops.

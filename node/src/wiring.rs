@@ -1,46 +1,44 @@
 //! Starts a node's actors and connects their channels. `ARCHITECTURE.md` has the diagram.
 
 mod control_tasks;
-mod dhcp;
 mod local;
-mod peer;
 mod publishers;
-mod routing;
-mod uplinks;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
+use admin::boot_sysctls;
+use admin::bootstrap::heartbeat_key::KeyReloader;
+use admin::bootstrap::removed::RemovalWatch;
+use admin::bootstrap::{MemberListWriter, heartbeat_key};
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
+use context::identity::NodeIdentity;
+use context::peer::PeerClient;
+use context::peer::server::PeerHandlers;
+use context::roles::{GroupRoles, recorded_epoch_for};
+use context::running::RunningConfig;
+use context::{NodeContext, Setup};
+use features::address_sets::AddressSets;
+use features::routing::StoredTunnelNetworks;
+use features::sessions::divergence::DivergenceMonitor;
 use ops::BackendSlot;
+use plan::forwarding::DataPlaneProcessSettings;
+use plan::redundancy::GroupAssignment;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
-use runtime::{Clock, Subsystem};
+use runtime::{Clock, Subsystem, watch};
 use types::GroupEpochGates;
 use wire::SharedHmacKey;
 
-use crate::address_sets::AddressSets;
-use crate::api::{Api, peer_rpc, startup};
-use crate::bootstrap::heartbeat_key::KeyReloader;
-use crate::bootstrap::removed::RemovalWatch;
-use crate::bootstrap::{MemberListWriter, heartbeat_key};
+use crate::api::{Api, peer_calls, startup};
 use crate::configuration::cache::ConfigCache;
-use crate::configuration::running::RunningConfig;
-use crate::configuration::{boot_sysctls, reconcile, running};
+use crate::configuration::{reconcile, running};
 use crate::monitoring::{self, MonitoringContext};
-use crate::plan;
-use crate::plan::forwarding::DataPlaneProcessSettings;
-use crate::plan::redundancy::GroupAssignment;
-use crate::process::site::NodeIdentity;
-use crate::quorum;
+use crate::process::link_events::LinkWatcher;
 use crate::records::{MonitoringStoreChannels, MonitoringStores};
-use crate::replication::divergence::DivergenceMonitor;
-use crate::replication::{latency, publish};
-use crate::roles::{GroupRoles, recorded_epoch_for};
-use crate::routing::tunnel_networks::LearnedTunnelNetworks;
 use crate::shutdown::{self, ShutdownSteps};
 use crate::telemetry;
-use crate::tunnels::TunnelsHandle;
 
 /// Runs a node until it receives a stop signal or one of its tasks exits.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -78,9 +76,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
-    crate::local_services::recreate_links_to_linux(&running.valid, &site).await;
+    features::local_services::recreate_links_to_linux(&running.valid, &site).await;
     let (records, ends) = MonitoringStores::new();
-    let parts = start_subsystems(
+    let (parts, peer_handlers) = start_subsystems(
         bootstrap,
         site,
         clock,
@@ -96,6 +94,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let running = parts.view.running_config.clone();
     let sysctls = boot_sysctls::PortCloser::new(sysctl_file, site, running);
     subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
+    start_peer_server(&parts, peer_handlers, &operators, &mut subsystem)?;
     start_monitoring_and_web_api(&parts, ends, &operators, bootstrap, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
     operators.install(parts);
@@ -103,6 +102,22 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
     shutdown::run_until_stopped(subsystem, removal, Some(divergence), Some(departure)).await
+}
+
+fn start_peer_server(
+    api: &Api,
+    mut peer_handlers: PeerHandlers,
+    operators: &BackendSlot,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<()> {
+    let mut setup = Setup {
+        node: &api.view,
+        subsystem,
+        replicator: &api.view.peer_replicator,
+        peer_handlers: &mut peer_handlers,
+    };
+    peer_calls::register(&mut setup, api, operators);
+    peer_handlers.start(&api.view, subsystem)
 }
 
 fn start_monitoring_and_web_api(
@@ -116,9 +131,8 @@ fn start_monitoring_and_web_api(
     let monitor = MonitoringContext {
         view: api.view.clone(),
         stores: api.monitoring_stores.clone(),
-        peer: api.peer.clone(),
     };
-    peer_rpc::start_peer_server(api, operators, subsystem);
+
     monitoring::start(&monitor, ends, directory.clone(), subsystem)?;
     telemetry::start_exporter(&api.telemetry, subsystem);
     let rule_log = crate::rule_log::RuleLogWriter {
@@ -130,8 +144,6 @@ fn start_monitoring_and_web_api(
     subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
     let snmp = crate::snmp::SnmpAgent::new(api.view.clone(), bootstrap);
     subsystem.spawn_actor("snmp", api.view.clock, snmp);
-    crate::session_records::start(&api.view, &directory, subsystem)
-        .context("cannot start the export of session records")?;
     let (web, clock) = (&api.view.web, api.view.clock);
     let started = web.start(
         api.clone(),
@@ -142,28 +154,14 @@ fn start_monitoring_and_web_api(
     started.context("cannot start the HTTPS API")
 }
 
-/// The started subsystems and the handles that all tasks share.
+/// The handles that the node's own tasks share.
 struct SharedHandles {
-    data_directory: PathBuf,
-    frr_directory: PathBuf,
-    dnsmasq_program: PathBuf,
-    authority_key_file: Option<PathBuf>,
-    cluster_name: String,
-    unchecked_devices: Vec<String>,
+    node: NodeContext,
     data_plane_process_params: DataPlaneProcessSettings,
-    identity: NodeIdentity,
-    clock: Clock,
-    cluster: Cluster,
-    data_plane: forwarding::Handle,
-    roles: GroupRoles,
     group_assignment: GroupAssignment,
     config_cache: ConfigCache,
-    hooks: Vec<config::bootstrap::Hook>,
     pair_key: SharedHmacKey,
     records: MonitoringStores,
-    address_sets: AddressSets,
-    tunnels: TunnelsHandle,
-    tunnel_networks: runtime::watch::Sender<LearnedTunnelNetworks>,
 }
 
 fn start_subsystems(
@@ -174,8 +172,8 @@ fn start_subsystems(
     heartbeat_key: &SharedHmacKey,
     records: MonitoringStores,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<Api> {
-    let (packets, packet_events) = mailbox(publish::EVENT_QUEUE_CAPACITY);
+) -> anyhow::Result<(Api, PeerHandlers)> {
+    let (packets, packet_events) = mailbox(features::sessions::EVENT_QUEUE_CAPACITY);
     let process = data_plane_process_params(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
     running.fetched_addresses = address_sets.fetched_addresses();
@@ -185,8 +183,10 @@ fn start_subsystems(
     let policy = (&*running.valid, &*running.fetched_addresses);
     let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    let tunnel_networks =
-        restore_learned_networks(&bootstrap.data_directory, &data_plane, clock, subsystem);
+    let tunnel_networks = StoredTunnelNetworks::load(&bootstrap.data_directory, clock);
+    data_plane
+        .routes()
+        .publish(tunnel_networks.initial_routing());
     let members = identity.node_ids();
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_if_no_spare_core(node, process.cores);
@@ -205,45 +205,39 @@ fn start_subsystems(
         local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
     let pair = (&cluster, &roles, heartbeat_key);
     start_fabric(bootstrap, pair, &data_plane, subsystem);
-    let parts = SharedHandles {
-        data_directory: bootstrap.data_directory.clone(),
-        frr_directory: bootstrap.frr_directory.clone(),
-        dnsmasq_program: bootstrap.dnsmasq_program.clone(),
-        authority_key_file: bootstrap.member_authentication.authority_key_file(),
-        cluster_name: bootstrap.cluster_name.to_string(),
-        unchecked_devices: bootstrap.devices_without_link_probes.clone(),
-        data_plane_process_params: process,
+    let running = watch::Sender::new(running);
+    let node = NodeContext {
+        bootstrap: Arc::new(bootstrap.clone()),
+        peer: PeerClient {
+            site: identity.clone(),
+            cluster: cluster.clone(),
+        },
         identity,
         clock,
         cluster,
         data_plane,
         roles,
+        running_config: running.subscribe(),
+    };
+    let parts = SharedHandles {
+        node,
+        data_plane_process_params: process,
         group_assignment,
-        hooks: bootstrap.hooks.clone(),
         config_cache: ConfigCache::default(),
         pair_key: heartbeat_key.clone(),
         records,
-        address_sets,
-        tunnels: TunnelsHandle::default(),
-        tunnel_networks,
     };
-    let (traces, followed) = mailbox(latency::MAX_TRACED_CHANGES);
-    let timelines = publishers::start(&parts, (packet_events, traces), role_events, subsystem);
-    let without_quorum = quorum::quorum_loss_policy(&bootstrap.without_quorum_policy);
-    let receivers = (timelines, followed);
-    control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
-}
-
-/// Gives the stored networks of tunnels to `data_plane`, which must not forward yet.
-fn restore_learned_networks(
-    directory: &Path,
-    data_plane: &forwarding::Handle,
-    clock: Clock,
-    subsystem: &mut Subsystem,
-) -> runtime::watch::Sender<LearnedTunnelNetworks> {
-    let (tunnel_networks, file) = LearnedTunnelNetworks::restore(directory, data_plane);
-    subsystem.spawn_actor("tunnel networks", clock, file);
-    tunnel_networks
+    let (first_forward_times, timelines) = publishers::start(&parts, role_events, subsystem);
+    let links = LinkWatcher::start(clock, subsystem).context("cannot follow link events")?;
+    let inputs = features::Inputs {
+        data_plane_events: packet_events,
+        first_forward_times,
+        address_sets,
+        tunnel_networks,
+        links,
+        exporter: telemetry::subscriber::EXPORTER.clone(),
+    };
+    control_tasks::start(&parts, running, inputs, timelines, subsystem)
 }
 
 fn start_fabric(
@@ -280,7 +274,7 @@ fn divergence_monitor(api: &Api) -> DivergenceMonitor {
         clock: api.view.clock,
         role: api.view.roles.first().cloned(),
         state: api.view.cluster.state.clone(),
-        session_drift: api.view.session_drift.clone(),
+        session_drift: api.view.features.sessions.watch_drift(),
     }
 }
 
@@ -288,6 +282,6 @@ fn shutdown_steps(api: &Api) -> ShutdownSteps {
     ShutdownSteps {
         roles: api.view.roles.clone(),
         is_single_node: api.view.identity.peer().is_none(),
-        routing: (api.view.routing.clone(), api.routing_requests.clone()),
+        routing: api.view.features.routing.clone(),
     }
 }

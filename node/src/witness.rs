@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
+use admin::bootstrap::MemberListWriter;
+use admin::bootstrap::removed::RemovalWatch;
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
 use runtime::{Clock, Subsystem};
 
-use crate::bootstrap::MemberListWriter;
-use crate::bootstrap::removed::RemovalWatch;
-use crate::plan;
 use crate::shutdown;
 
 /// Runs the witness until it receives a stop signal, is removed, or one of its tasks exits.

@@ -68,12 +68,6 @@ impl WebServerHandle {
         &self.certificates
     }
 
-    /// Accepts the peer's generated certificates, and returns this node's.
-    pub fn swap_certificates(&self, of_peer: CertificateRecords) -> CertificateRecords {
-        self.certificates.peer_records.send_if_changed(of_peer);
-        self.certificates.own_records.cloned()
-    }
-
     /// Recent statistics of the WebSocket sessions.
     pub fn websocket_stats(&self) -> HubStats {
         self.status.get().websocket_stats

@@ -13,8 +13,8 @@ mod input;
 mod members;
 #[path = "../../proto/wire/fuzz/src/mutation.rs"]
 mod mutation;
-#[path = "../../node/src/peer/status_message.rs"]
-#[expect(dead_code, reason = "a node also sends them")]
+#[path = "../../node/context/src/peer/status_message.rs"]
+#[expect(dead_code, unreachable_pub, reason = "a node also sends them")]
 mod notice;
 #[path = "../fuzz/src/notices.rs"]
 mod notices;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use alarms::AlarmKind;
 use types::{Giid, MacAddr, Name};
 
 use crate::client::ClientStatus;
@@ -103,8 +104,8 @@ pub struct GrantedLease {
 /// A DHCP or DNS fault that raises an alarm.
 #[derive(Clone, Debug)]
 pub struct Fault {
-    /// The alarm's name.
-    pub kind: &'static str,
+    /// The alarm that the fault raises.
+    pub kind: AlarmKind,
     /// The affected interface or service.
     pub subject: String,
     /// A description of the fault for operators.
@@ -122,10 +123,14 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         });
     };
     if let Some(error) = &dns.dnsmasq_error {
-        add("dnsmasq-down", "DNS", format!("DNS is not served: {error}"));
+        add(
+            AlarmKind::DnsmasqDown,
+            "DNS",
+            format!("DNS is not served: {error}"),
+        );
     }
     if let Some(error) = &dns.resolver_error {
-        add("dns-no-resolver", "DNS", error.clone());
+        add(AlarmKind::DnsNoResolver, "DNS", error.clone());
     }
     if let Some(error) = dhcp
         .lease_file_write_error
@@ -133,20 +138,20 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         .filter(|_| plan.needs_lease_table)
     {
         let message = format!("{error}; this node keeps new leases in memory");
-        add("dhcp-lease-file", "", message);
+        add(AlarmKind::DhcpLeaseFile, "", message);
     } else if dhcp.is_lease_table_incomplete && !plan.servers.is_empty() {
         let message = "the lease file was lost; only ARP probes protect its leases until the other node answers";
-        add("dhcp-lease-file", "", message.to_owned());
+        add(AlarmKind::DhcpLeaseFile, "", message.to_owned());
     }
     for interface in dhcp.pool_exhausted_at_ms.keys() {
         let name = plan.interface_name(*interface);
         let message = format!("a client on {name} found no free address");
-        add("dhcp-pool-exhausted", &name, message);
+        add(AlarmKind::DhcpPoolExhausted, &name, message);
     }
     for interface in &dhcp.unanswered_relays {
         let name = plan.interface_name(*interface);
         let message = format!("no DHCP server replies to the requests relayed from {name}");
-        add("dhcp-relay-no-reply", &name, message);
+        add(AlarmKind::DhcpRelayNoReply, &name, message);
     }
     for (interface, client) in &dhcp.clients {
         let name = plan.interface_name(*interface);
@@ -158,7 +163,7 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         if let Some(address) = first.filter(|_| client.state.is_some()) {
             let message =
                 format!("NAT address {address} is a gateway or the server in the lease of {name}");
-            add("dhcp-nat-conflict", &name, message);
+            add(AlarmKind::DhcpNatConflict, &name, message);
         }
     }
     faults

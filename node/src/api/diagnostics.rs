@@ -8,6 +8,7 @@ mod host_name;
 mod ping;
 mod traceroute;
 
+use context::format::data_plane_stopped_error;
 use ops::{ApiError, CallContext, Handler};
 use proto::call::Requirement;
 use proto::ops::{
@@ -17,7 +18,6 @@ use proto::ops::{
 };
 
 use super::Api;
-use crate::process::format::data_plane_stopped_error;
 
 impl Handler<StartCaptureRequest> for Api {
     async fn handle(

@@ -3,24 +3,23 @@
 use std::sync::Arc;
 
 use config::Valid;
+use features::routing::with_recomputed_static_routes;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
 use ops::{ApiError, CallContext, Handler, Node as _, ServiceOrTenantFilter, TracedFlow};
+use plan::forwarding::DataPlaneProcessSettings;
+use plan::redundancy::GroupAssignment;
+use plan::routes::ConfiguredRouting;
 use proto::call::Requirement;
 use proto::ops::{FirewallReply, ShowFirewallRequest, TraceReply, TraceRequest};
+use review::child::ReviewRequest;
+use review::problem_lines;
 use routing::TrackedOrRecursiveRoute;
 use types::MacAddr;
 
 use super::Api;
 use super::configure::proposal::apply_edits;
 use super::configure::queue::{QUERIES, run_blocking};
-use crate::plan;
-use crate::plan::forwarding::DataPlaneProcessSettings;
-use crate::plan::redundancy::GroupAssignment;
-use crate::plan::routes::ConfiguredRouting;
-use crate::review::child::ReviewRequest;
-use crate::review::problem_lines;
-use crate::routing::next_hops::with_recomputed_static_routes;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
 use crate::status::trace::trace_flow;
@@ -123,7 +122,10 @@ pub(crate) fn compile_forwarding_state(
     let policy = (valid, &fetched);
     let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
-    let (now, intent) = (ctx.routing.cloned(), ConfiguredRouting::of(router, node));
+    let (now, intent) = (
+        ctx.features.routing.get(),
+        ConfiguredRouting::of(router, node),
+    );
     let is_lost = |route: &TrackedOrRecursiveRoute| {
         let mut running = now.tracked_and_recursive_routes.iter();
         running.any(|it| it.is_gateway_down && it.gateway == route.gateway)
@@ -144,7 +146,7 @@ pub(crate) fn compile_forwarding_state(
             &intent,
             &now.routing.next_hops,
         )),
-        ..now.routing
+        ..now.routing.clone()
     };
     Ok((Arc::new(Topology::new(plan, &macs)), Arc::new(routing)))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use access::{AuthError, Authenticator, LoginSource};
 use alarms::{EventNote, Topic};
+use context::format::refused;
 use futures::future::BoxFuture;
 use ops::{
     ApiError, CallContext, Handler, Handlers, Node, RelayedCall, RelayedReply, ReplyFuture,
@@ -20,8 +21,7 @@ use types::stat::MetricFamily;
 
 use super::Api;
 use super::configure::queue::run_blocking;
-use crate::peer::rpc::Request;
-use crate::process::format::refused;
+use crate::peer_calls;
 use crate::records::RateLimitClass;
 use crate::status::alarms::answer_events;
 use crate::status::stats::answer_stats;
@@ -119,8 +119,9 @@ impl Node for Api {
                 return Err(ApiError::Refused { reason });
             }
             let reply = self
+                .view
                 .peer
-                .call(Request::Relay(call), RELAY_TO_PEER_TIMEOUT)
+                .call(peer_calls::RELAY, call, RELAY_TO_PEER_TIMEOUT)
                 .await;
             reply.map_err(|failure| match failure {
                 RpcFailure::TimedOut(_) | RpcFailure::Broken(_) => ApiError::OutcomeUnknown {
@@ -137,7 +138,7 @@ impl Node for Api {
     }
 
     fn custom_metric_reports(&self) -> Vec<Report> {
-        crate::plan::management::saved_web_ui_reports(self.view.valid_config().authority())
+        plan::management::saved_web_ui_reports(self.view.valid_config().authority())
     }
 
     fn stats(&self, family: MetricFamily) -> Vec<Stat> {
@@ -163,8 +164,9 @@ async fn copy_journal_to_peer(ctx: &Api) {
         && (roles.first().is_none() || roles.is_peer_reachable())
     {
         let fetched = ctx
+            .view
             .peer
-            .call::<()>(Request::FetchJournal, AUDIT_REPLICATION_TIMEOUT);
+            .call(peer_calls::FETCH_JOURNAL, (), AUDIT_REPLICATION_TIMEOUT);
         let _or_fetched_later = fetched.await;
     }
 }

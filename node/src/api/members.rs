@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{
     InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest, RevokeRequest,
@@ -13,7 +14,6 @@ use raft::{
 use types::{MAX_JOIN_TOKEN_TTL, PeerState};
 
 use super::Api;
-use crate::process::format::refused;
 use crate::status::NodeView;
 use crate::status::members::join_token_rows;
 use crate::status::quorum::quorum_error;

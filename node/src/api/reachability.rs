@@ -3,14 +3,14 @@
 use std::sync::{Arc, Weak};
 
 use config::Valid;
+use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{ReachabilityReply, ShowReachabilityRequest};
+use review::matrix::reachability_matrix;
 use tokio::sync::Mutex;
 
 use super::Api;
 use super::configure::queue::QUERIES;
-use crate::process::format::refused;
-use crate::review::matrix::reachability_matrix;
 
 /// The last analysed configuration and its result.
 pub(crate) type ReachabilityCache = Arc<Mutex<(Weak<Valid>, Option<ReachabilityReply>)>>;

@@ -2,13 +2,9 @@
 
 pub(crate) mod alarms;
 pub(crate) mod candidates;
-mod clear_leases;
-mod dhcp_client;
 pub(crate) mod drill;
 pub(crate) mod force_quorum;
 pub(crate) mod maintenance;
-pub(crate) mod routing;
 pub(crate) mod sessions;
 pub(crate) mod switchover;
 pub(crate) mod upgrade;
-mod uplink;

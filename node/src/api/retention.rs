@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use context::format::{millis, refused};
 use metrics::{AggregateFunction, History, Point};
 use ops::{ApiError, CallContext, Handler, HistoryQuery};
 use proto::ops::{
@@ -14,7 +15,6 @@ use types::retention::{MAX_METRIC_SERIES, Tier};
 use types::stat::{Metric, MetricKind};
 
 use super::Api;
-use crate::process::format::{millis, refused};
 use crate::records::writer::Archive;
 
 /// Maximum number of points that one query reads. Reading them takes about a second and delays storing the next sample.

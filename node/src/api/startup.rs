@@ -1,8 +1,7 @@
 //! The status that the API reports until the node has a configuration.
 
+use context::identity::NodeIdentity;
 use raft::{ControlGroupHandle, Health};
-
-use crate::process::site::NodeIdentity;
 
 /// Returns a closure that explains why the node has no configuration yet and what the operator can do. Each call reads
 /// the current state.

@@ -10,6 +10,8 @@ use config::key_pair::{PrivateKey, PublicKey};
 use config::schema::Kind;
 use config::valid::{NetworkInterface, Router, Tunnel, WireGuard, WireGuardPeer};
 use config::{Candidate, Valid};
+use context::format::refused;
+use features::uplinks::local_uplinks;
 use ipnet::IpNet;
 use ops::ApiError;
 use proto::ops::{PrepareTunnelUserReply, PrepareTunnelUserRequest, Uplink};
@@ -17,8 +19,6 @@ use qrcode::{EcLevel, QrCode};
 use types::Revision;
 
 use super::configure::history::{history_record, parse_config_record, validated_revision};
-use crate::process::format::refused;
-use crate::status::uplinks::local_uplinks;
 use crate::status::{NodeView, Query};
 
 const DEFAULT_TUNNEL_NAME: &str = "vpn";
@@ -42,7 +42,10 @@ impl Query for PrepareTunnelUserRequest {
             let site = Site {
                 router: &ctx.identity.router,
                 committed: committed.as_deref(),
-                uplinks: local_uplinks(&ctx).into_iter().map(|it| it.1).collect(),
+                uplinks: local_uplinks(&ctx.features.uplinks)
+                    .into_iter()
+                    .map(|it| it.1)
+                    .collect(),
             };
             let reply = site
                 .prepare_user(candidate.with_dummy_secrets(), &self)

@@ -7,6 +7,8 @@ use std::time::Duration;
 use access::{BearerAuth, LOGIN_TTL_S, Logouts};
 use alarms::JournalView;
 use config::Valid;
+use context::format::refused;
+use context::inputs::WatchedInputs;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ops::web::{CompletedRestCall, WebBackend, WebSettings};
@@ -20,9 +22,7 @@ use vrrp::TransitionCause;
 use super::Api;
 use super::event_stream::events_to_stream_entries;
 use super::management::{check_password, write_rate_limited_audit_entry};
-use crate::peer::rpc::Request;
-use crate::process::format::refused;
-use crate::process::inputs::WatchedInputs;
+use crate::peer_calls;
 use crate::records::{LOGIN_AUDIT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX, RateLimitClass};
 use crate::telemetry::collect::all_measures;
 use crate::telemetry::spans::{record_rest_call_duration, trace_websocket_recovery};
@@ -38,15 +38,15 @@ const WEBSOCKET_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebBackend for Api {
     fn settings(&self) -> Option<WebSettings> {
-        let has_caught_up = *self.logouts.has_caught_up.get();
+        let has_caught_up = *self.view.features.logouts.has_caught_up.get();
         self.view.api_settings().filter(|_| has_caught_up)
     }
 
     fn settings_changes(&self) -> BoxStream<'static, ()> {
         let inputs = WatchedInputs::default()
             .with(self.view.running_config.clone())
-            .with(self.logouts.has_caught_up.clone())
-            .with(self.view.local_services.clone())
+            .with(self.view.features.logouts.has_caught_up.clone())
+            .with(self.view.features.local_services.watch())
             .with(self.view.cluster.control.watch_members());
         let next = async |mut inputs: WatchedInputs| {
             inputs.changed().await;
@@ -105,7 +105,10 @@ impl WebBackend for Api {
             })?;
             let by = format!("{} from {from}", client.caller.name);
             self.audit_rate_limited(&by, "Logout", None);
-            let (ended, ()) = tokio::join!(self.logouts.add(&logout), self.flush_audit_log());
+            let (ended, ()) = tokio::join!(
+                self.view.features.logouts.add(&logout),
+                self.flush_audit_log()
+            );
             ended
         })
     }
@@ -145,8 +148,16 @@ impl WebBackend for Api {
 
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
-            let request = Request::Sessions(message.into());
-            let answer = self.peer.call(request, WEBSOCKET_REPLICATION_TIMEOUT).await;
+            let request = message.into();
+            let answer = self
+                .view
+                .peer
+                .call(
+                    peer_calls::WEBSOCKET_SESSIONS,
+                    request,
+                    WEBSOCKET_REPLICATION_TIMEOUT,
+                )
+                .await;
             let subsystem = "other node's API";
             let answer: bytes::Bytes = answer.map_err(|_| ApiError::NotRunning { subsystem })?;
             Ok(answer.into())
@@ -215,6 +226,6 @@ fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
     BearerAuth {
         access: &valid.authority().user_access,
         signing_secret: ctx.shared_hmac_key.derive_secret("logins"),
-        logouts: ctx.logouts.get(),
+        logouts: ctx.view.features.logouts.get(),
     }
 }

@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
+use context::inputs::{InputChanged, WatchedInputs};
+use context::running::{RunningConfig, previous_config};
 use raft::ControlGroupHandle;
 use raft_state::{CommitAnnotation, ConfirmationState, ControlCommand, ControlState};
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
 use types::{Instant, Revision};
 
-use super::deadline::{ConfirmationDeadline, previous_config};
+use super::deadline::ConfirmationDeadline;
 use super::rollback::rollback_text;
-use super::running::RunningConfig;
-use crate::process::inputs::{InputChanged, WatchedInputs};
 
 const ROLLBACK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use raft_state::{ConfigRecord, ConfirmationState, ControlState};
+use raft_state::{ConfirmationState, ControlState};
 use types::{Instant, Revision};
 
 /// The maximum time by which a commit's timestamp may be ahead of this node's clock. Beyond that, its confirmation
@@ -48,10 +48,4 @@ fn unconfirmed_commit_and_timeout(state: &ControlState) -> Option<((Revision, u6
     };
     let timeout = Duration::from_millis(until_unix_ms.saturating_sub(record.at_unix_ms));
     Some(((record.revision, record.at_unix_ms), timeout))
-}
-
-/// The configuration that a rollback of the newest commit returns to.
-pub(super) fn previous_config(state: &ControlState) -> Option<&ConfigRecord> {
-    let revision = Revision(state.revision().0.checked_sub(1)?);
-    state.history().get(revision)
 }

@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use config::Valid;
 use config::valid::Node;
+use context::identity::NodeIdentity;
+use context::inputs::{InputChanged, WatchedInputs};
+use context::roles::GroupRoles;
+use context::running::RunningConfig;
 use forwarding::{DeviceError, InterfacePlan};
+use plan::redundancy::GroupAssignment;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::Instant;
-
-use super::running::RunningConfig;
-use crate::plan;
-use crate::plan::redundancy::GroupAssignment;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::NodeIdentity;
-use crate::roles::GroupRoles;
 
 /// The interval between device checks shortly after a link event or a commit. Each check reads the sysctls of only one
 /// device, so checks continue for `FAST_POLLING_DURATION`.

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use config::edit::Edit;
 use config::schema::peer_keys::INVITATION_EXPIRES;
+use context::running::RunningConfig;
 use raft::ControlGroupHandle;
 use raft_state::{ConfirmationState, ControlCommand};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Instant, Name};
-
-use super::running::RunningConfig;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time from the first contact to the commit, in which the operator who set up the peer can make further changes

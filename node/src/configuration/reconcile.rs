@@ -1,31 +1,31 @@
 //! Applies the control group's committed state to this node: configurations, epochs and NAT port blocks.
 //!
-//! [`crate::replication::install`] does the same for the state group.
+//! [`features::sessions::install`] does the same for the state group.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::valid::{UplinkLeases, Valid};
+use config::valid::UplinkLeases;
+use context::identity::NodeIdentity;
+use context::roles::GroupRoles;
+use context::running::{RunningConfig, previous_config};
+use features::uplinks::Uplinks;
 use forwarding::ReconfigureError;
+use plan::firewall::FetchedAddresses;
+use plan::forwarding::DataPlaneProcessSettings;
+use plan::redundancy::GroupAssignment;
 use raft::ControlGroupHandle;
 use raft_state::port_block::{PREASSIGNED_BLOCKS, preassigned_blocks, ungranted_blocks};
 use raft_state::{ClusterGeneration, ControlState};
 use runtime::actor::{Actor, Event};
-use runtime::{Clock, MailboxSender, Shutdown, watch};
-use tokio::sync::oneshot;
+use runtime::{Clock, Shutdown, watch};
 use types::{Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
-use super::deadline::{ConfirmationDeadline, previous_config};
-use super::running::{self, RunningConfig};
-use crate::plan;
-use crate::plan::firewall::FetchedAddresses;
-use crate::plan::forwarding::DataPlaneProcessSettings;
-use crate::plan::redundancy::GroupAssignment;
-use crate::process::site::NodeIdentity;
-use crate::roles::GroupRoles;
+use super::deadline::ConfirmationDeadline;
+use super::running;
 
 /// Polling interval while this node catches up with the control group. Catching up may finish without a state change,
 /// so there is no event to wait for.
@@ -33,40 +33,6 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delay before retrying a configuration that failed to apply, since a missing device may still appear.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The longest wait for the uplink clients before a configuration is applied.
-const UPLINK_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time that a session processor gets to send the last frames of a removed uplink client.
-const LAST_FRAMES_SEND_TIME: Duration = Duration::from_millis(50);
-
-/// A configuration that is about to be applied.
-pub(crate) struct UpcomingConfig {
-    pub(crate) config: Arc<Valid>,
-    /// Takes the reply: whether a client has ended its session or lease, because `config` removes it.
-    pub(crate) has_sent_frames: oneshot::Sender<bool>,
-}
-
-/// The reconciler's channels to the PPPoE and IPv6 clients.
-pub(crate) struct UplinkChannels {
-    pub(crate) leases: watch::Receiver<UplinkLeases>,
-    pub(crate) upcoming_configs: MailboxSender<UpcomingConfig>,
-}
-
-impl UplinkChannels {
-    /// Lets the clients that `config` removes tell their providers.
-    async fn announce(&self, config: &Arc<Valid>) {
-        let (has_sent_frames, reply) = oneshot::channel();
-        let upcoming = UpcomingConfig {
-            config: Arc::clone(config),
-            has_sent_frames,
-        };
-        if self.upcoming_configs.try_send(upcoming).is_ok()
-            && let Ok(Ok(true)) = tokio::time::timeout(UPLINK_NOTICE_TIMEOUT, reply).await
-        {
-            tokio::time::sleep(LAST_FRAMES_SEND_TIME).await;
-        }
-    }
-}
 
 struct ApplyFailure {
     revision: Revision,
@@ -86,7 +52,8 @@ pub(crate) struct Reconciler {
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Sender<RunningConfig>,
     pub(crate) dhcp_leases: watch::Receiver<dhcp::ClientLeases>,
-    pub(crate) uplinks: UplinkChannels,
+    pub(crate) uplinks: Uplinks,
+    pub(crate) uplink_leases: watch::Receiver<UplinkLeases>,
     pub(crate) fetched_addresses: watch::Receiver<FetchedAddresses>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
@@ -122,7 +89,7 @@ impl Actor for Reconciler {
                 Some(changed.map_or(ReconcilerEvent::GroupStopped, |()| ReconcilerEvent::Changed))
             }
             Ok(()) = self.dhcp_leases.changed() => Some(ReconcilerEvent::Changed),
-            Ok(()) = self.uplinks.leases.changed() => Some(ReconcilerEvent::Changed),
+            Ok(()) = self.uplink_leases.changed() => Some(ReconcilerEvent::Changed),
             Ok(()) = self.fetched_addresses.changed() => Some(ReconcilerEvent::Changed),
             else => std::future::pending().await,
         }
@@ -279,7 +246,7 @@ impl Reconciler {
     fn current_leases(&self) -> UplinkLeases {
         UplinkLeases {
             dhcp: self.dhcp_leases.cloned(),
-            ..self.uplinks.leases.cloned()
+            ..self.uplink_leases.cloned()
         }
     }
 

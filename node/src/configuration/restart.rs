@@ -1,9 +1,8 @@
 //! Detects the one configuration change that needs a restart: a different list of redundancy groups.
 
 use config::Valid;
+use context::identity::NodeIdentity;
 use ha::verdict::RestartReason;
-
-use crate::process::site::NodeIdentity;
 
 /// The reason that a commit reply gives when the change needs a restart.
 pub(crate) const RESTART_REASON_TEXT: &str =

@@ -1,7 +1,5 @@
 //! Obtains the running configuration from the control group, and proposes the initial one if there is none.
 
-pub(crate) mod copy;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,17 +7,17 @@ use std::time::Duration;
 use cli::configuration_text;
 use config::text_file::ReadError;
 use config::{Problem, Valid};
+use context::identity::NodeIdentity;
+use context::running::{RunningConfig, last_forced_quorum_generation, previous_config};
 use raft::{ControlGroupHandle, Health, ProposeError};
-use raft_state::{ClusterGeneration, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
+use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState};
 use runtime::{Clock, watch};
 use types::Revision;
 
 use super::cache::ConfigCache;
-use super::deadline::{ConfirmationDeadline, previous_config};
+use super::deadline::ConfirmationDeadline;
 use super::devices;
 use super::rollback::rollback_text;
-use crate::plan::firewall::FetchedAddresses;
-use crate::process::site::NodeIdentity;
 
 /// Delay between attempts to propose the initial configuration while the cluster forms.
 const PROPOSE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,27 +35,6 @@ const STARTUP_RAFT_CONTACT_TIMEOUT: Duration = Duration::from_millis(250);
 const RAFT_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node counts as caught up once there is a leader and the log has not grown for this long.
 const LOG_IDLE_TIME_TO_ASSUME_CAUGHT_UP: Duration = Duration::from_millis(200);
-
-/// A committed and validated configuration.
-#[derive(Clone, Debug)]
-pub(crate) struct RunningConfig {
-    pub(crate) revision: Revision,
-    /// The committed configuration text, with its author and time.
-    pub(crate) commit_record: Arc<ConfigRecord>,
-    /// The cluster generation of the last forced quorum before this commit; `None` if there was none. Revisions are
-    /// comparable only within one such generation, because two nodes that both force a quorum continue from the same
-    /// number.
-    pub(crate) last_forced_quorum_generation: Option<ClusterGeneration>,
-    /// The revision that this node has rolled back locally for lack of confirmation, until the cluster commits the
-    /// rollback.
-    pub(crate) locally_rolled_back_revision: Option<Revision>,
-    pub(crate) config_without_leases: Arc<Valid>,
-    pub(crate) leases: config::valid::UplinkLeases,
-    /// The addresses from the host names and URLs of address-sets.
-    pub(crate) fetched_addresses: Arc<FetchedAddresses>,
-    /// The validated configuration with the uplinks' leases added, which the node's tasks use.
-    pub(crate) valid: Arc<Valid>,
-}
 
 /// Why there is no configuration to run.
 #[derive(Debug, thiserror::Error)]
@@ -128,55 +105,6 @@ pub(super) fn load_config(
         fetched_addresses: Arc::default(),
         valid,
     }))
-}
-
-/// The cluster generation (lifetime of the control Raft group) that the last forced quorum began, if there was one.
-fn last_forced_quorum_generation(state: &ControlState) -> Option<ClusterGeneration> {
-    let forced_quorums = state.forced_quorums().iter();
-    forced_quorums.map(|it| it.cluster_generation).max()
-}
-
-impl RunningConfig {
-    /// Whether `state` holds a configuration that should replace the running one.
-    ///
-    /// Once this node has caught up with the Raft log, any different configuration replaces it, because this node may
-    /// have committed an equal or higher revision while isolated. Before that, `state` may be old, so only a higher
-    /// revision of the same cluster generation does.
-    pub(crate) fn is_replaced_by(&self, state: &ControlState, has_caught_up: bool) -> bool {
-        let Some(record) = state.config() else {
-            return false;
-        };
-        if has_caught_up {
-            *record != *self.commit_record
-        } else {
-            self.descends_from_same_forced_quorum(state) && record.revision > self.revision
-        }
-    }
-
-    /// Whether the running configuration must change because the newest commit in `state` was not confirmed in time.
-    pub(super) fn must_revert_unconfirmed_commit(
-        &self,
-        state: &ControlState,
-        has_caught_up: bool,
-    ) -> bool {
-        // The running text lacks the credentials that the unconfirmed commit has revoked.
-        let stamp = |it: &ConfigRecord| (it.revision, it.at_unix_ms);
-        let is_done = self.locally_rolled_back_revision.is_some()
-            && previous_config(state).map(stamp) == Some(stamp(&self.commit_record));
-        !is_done
-            && (state.config() == Some(&*self.commit_record)
-                || self.is_replaced_by(state, has_caught_up))
-    }
-
-    /// Whether the running configuration is `revision` or a later entry in the history of `state`.
-    pub(crate) fn has_reached_revision(&self, revision: Revision, state: &ControlState) -> bool {
-        self.revision >= revision
-            && state.history().get(self.revision) == Some(&*self.commit_record)
-    }
-
-    pub(crate) fn descends_from_same_forced_quorum(&self, state: &ControlState) -> bool {
-        last_forced_quorum_generation(state) == self.last_forced_quorum_generation
-    }
 }
 
 /// Returns the committed configuration, proposing the file `first` if the cluster has none. Waits for a quorum only if
@@ -319,7 +247,7 @@ fn checked_initial_config(
 
 fn close_ports(sysctl_file: &Path, valid: &Valid, site: &NodeIdentity) {
     let node = site.find_router_and_node(valid).ok().map(|(_, node)| node);
-    super::boot_sysctls::close_at_startup(sysctl_file, node);
+    admin::boot_sysctls::close_at_startup(sysctl_file, node);
 }
 
 fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationError> {
@@ -337,7 +265,7 @@ fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationErro
 }
 
 fn invalid_config_error(origin: String, problems: &[Problem]) -> ConfigurationError {
-    let list = crate::review::problem_lines(problems);
+    let list = review::problem_lines(problems);
     ConfigurationError::Invalid { origin, list }
 }
 

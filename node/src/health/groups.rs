@@ -4,14 +4,14 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use context::identity::Peer;
+use context::roles::switchover::GroupRole;
 use ha::verdict::{GroupFacts, OverdueFailoverDrill};
 use types::{Giid, Instant, Name, PeerState};
 use vrrp::{GroupStatus, MemberStatus, NeighborReachability, NeighborStatus, StateName};
 
 use super::pair::peer_active_epoch;
 use super::{HealthMonitor, drill};
-use crate::process::site::Peer;
-use crate::roles::switchover::GroupRole;
 
 /// An interface counts as not receiving VRRP after this many missed advertisements, but never before
 /// `MIN_ADVERTISEMENT_TIMEOUT`, which allows for a takeover.

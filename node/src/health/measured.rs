@@ -1,7 +1,5 @@
 //! Combines the service report and the link checks into this node's measurements.
 
-use std::collections::BTreeSet;
-
 use ha::measured::{FaultImpact, HealthMeasurements, LinkFault, LinkFaultKind, ServiceFault};
 use types::{Giid, Name};
 use vrrp::{Connectivity, GroupStatus};
@@ -12,13 +10,6 @@ use super::HealthMonitor;
 const MAX_REPORTED_FAULTS: usize = 8;
 const MAX_FAULT_MESSAGE_BYTES: usize = 300;
 const MAX_LISTED_INTERFACES: usize = 5;
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ServiceHealthReport {
-    /// The current service faults, most severe first.
-    pub(crate) faults: Vec<ServiceFault>,
-    pub(crate) listening_services: BTreeSet<String>,
-}
 
 impl HealthMonitor {
     pub(super) fn measurements(&self) -> HealthMeasurements {
@@ -57,8 +48,7 @@ impl HealthMonitor {
 
     /// The most severe link check failure of each device in the redundancy group.
     fn link_faults(&self, status: &GroupStatus) -> Vec<LinkFault> {
-        let name =
-            |id: &Giid| crate::process::format::interface_display_name(&self.data_plane, *id);
+        let name = |id: &Giid| context::format::interface_display_name(&self.data_plane, *id);
         let devices = status.members.chunk_by(|a, b| a.giid == b.giid);
         let kinds = [
             (Connectivity::Isolated, LinkFaultKind::Isolated),

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use context::identity::Peer;
+use features::sessions::drift::DriftStatus;
 use ha::drill::PacketCounts;
 use ha::readiness::{ReadinessAssessment, ReadinessFacts};
 use ha::report::StatusReport;
@@ -16,8 +18,6 @@ use vrrp::{GroupStatus as Redundancy, NeighborReachability};
 use super::groups::{devices_with_filtered_advertisements, devices_without_advertisements};
 use super::{HealthMonitor, HealthMonitorState};
 use crate::configuration::restart;
-use crate::process::site::Peer;
-use crate::replication::drift::DriftStatus;
 
 /// The peer counts as unresponsive after this long without a Raft message. Messages normally arrive at least once a
 /// second.

@@ -40,7 +40,7 @@ impl HealthMonitor {
         if let more @ 1.. = unreachable.count() {
             names.push(format!("and {more} more"));
         }
-        names.extend(crate::dhcp::missing_default_route_message(
+        names.extend(features::dhcp::missing_default_route_message(
             &running, &self.site,
         ));
         TrafficFaults {

@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use alarms::{AlarmKey, FaultCondition, ThresholdLevel};
+use alarms::{AlarmDefinition, AlarmKey, AlarmKind, AlarmScope, FaultCondition, ThresholdLevel};
+use context::format::millis;
 use ha::placement::ActiveRoleAction;
 use ha::verdict::Check;
-use proto::ops::{BgpNeighbor, ClusterMember};
+use proto::ops::ClusterMember;
 use raft_state::ConfirmationState;
 
 use crate::configuration::confirm::alarm_message;
-use crate::process::format::millis;
 use crate::status::NodeView;
 use crate::status::host_limits::most_refused_host_by_resource;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::members::answer_members;
-use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
 /// The memory usage, in percent, at which the memory alarm is raised and at which it is cleared.
@@ -41,31 +40,27 @@ pub(super) fn current_alarm_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     found.check_members();
     found.check_interfaces();
     found.check_services();
-    found.check_routing();
+
     found.check_api_sessions();
     if ctx.monitoring.store_stats.get().is_dropping_values {
         let message = "metric samples are being dropped".to_owned();
-        found.add_node_alarm("metrics-dropped", "", message);
+        found.add(AlarmKind::MetricsDropped, "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let revision = committed.revision().0.to_string();
         let until = cli::format_date(until_unix_ms);
         let message = alarm_message(&ctx.running_config.get(), &revision, &until);
-        found.add_router_wide_alarm("unconfirmed-commit", &revision, message);
+        found.add(AlarmKind::UnconfirmedCommit, &revision, message);
     }
     found.conditions
-}
-
-pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
-    neighbor.state.eq_ignore_ascii_case("established")
 }
 
 /// Finds version mismatches and expiring certificates among `members` at `unix_ms`, as (alarm kind, subject, message).
 fn member_alarm_conditions(
     members: &[ClusterMember],
     unix_ms: u64,
-) -> Vec<(&'static str, &str, String)> {
+) -> Vec<(AlarmKind, &str, String)> {
     let mut found = Vec::new();
     let nodes = members.iter().filter(|it| it.kind == "node");
     let nodes = nodes.filter(|it| it.standing == "member");
@@ -75,14 +70,14 @@ fn member_alarm_conditions(
         && its != theirs
     {
         let message = format!("node {one} runs version {its}, node {other} {theirs}");
-        found.push(("version", "", message));
+        found.push((AlarmKind::Version, "", message));
     }
     for member in members {
         let expiry = member.valid_until_unix_ms;
         if let Some(until) = expiry.filter(|it| *it < unix_ms + millis(CERT_EXPIRY_WARNING)) {
             let (name, until) = (&member.name, cli::format_date(until));
             let message = format!("the certificate of {name} is valid until {until}");
-            found.push(("certificate", name, message));
+            found.push((AlarmKind::Certificate, name, message));
         }
     }
     found
@@ -94,15 +89,16 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn add_router_wide_alarm(
-        &mut self,
-        kind: &str,
-        subject: &str,
-        message: String,
-    ) -> &mut FaultCondition {
+    fn add(&mut self, kind: AlarmKind, subject: &str, message: String) -> &mut FaultCondition {
+        self.add_named(kind.as_str(), subject, message)
+    }
+
+    /// Adds a condition whose kind is text, because it comes from a report that the nodes exchange.
+    fn add_named(&mut self, kind: &str, subject: &str, message: String) -> &mut FaultCondition {
+        let is_of_node = AlarmDefinition::for_kind(kind).scope == AlarmScope::Node;
         let key = AlarmKey {
             kind: kind.to_owned(),
-            node: None,
+            node: is_of_node.then(|| self.ctx.identity.node.clone()),
             subject: subject.to_owned(),
         };
         self.conditions.push_mut(FaultCondition {
@@ -123,20 +119,8 @@ impl ConditionList<'_> {
         });
         if alone > 0 && is_wanted && ctx.identity.peer().is_some() {
             let message = "recoverable WebSocket sessions are on this node only".to_owned();
-            self.add_node_alarm("api-sessions-unreplicated", "", message);
+            self.add(AlarmKind::ApiSessionsUnreplicated, "", message);
         }
-    }
-
-    fn add_node_alarm(
-        &mut self,
-        kind: &str,
-        subject: &str,
-        message: String,
-    ) -> &mut FaultCondition {
-        let node = self.ctx.identity.node.clone();
-        let condition = self.add_router_wide_alarm(kind, subject, message);
-        condition.key.node = Some(node);
-        condition
     }
 
     /// Adds a condition for each failed check of the HA verdict. Both nodes evaluate the whole pair, so the alarm key
@@ -158,8 +142,7 @@ impl ConditionList<'_> {
             match self.conditions.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router_wide_alarm(kind, "", failed.found).next_step =
-                        Some(failed.next_step);
+                    self.add_named(kind, "", failed.found).next_step = Some(failed.next_step);
                 }
             }
         }
@@ -176,7 +159,7 @@ impl ConditionList<'_> {
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router_wide_alarm("dual-active", &time, message);
+                self.add(AlarmKind::DualActive, &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.identity.peer().is_none();
@@ -185,13 +168,13 @@ impl ConditionList<'_> {
                 if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_node_alarm("other-router-bfd", &other.device, message);
+                    self.add(AlarmKind::OtherRouterBfd, &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
             if matches!(outlook, ActiveRoleAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router_wide_alarm("role-held", group, message);
+                self.add(AlarmKind::RoleHeld, group, message);
             }
             if matches!(
                 outlook,
@@ -201,7 +184,7 @@ impl ConditionList<'_> {
                     | ActiveRoleAction::AwaitWindow
             ) {
                 let message = format!("{group} is on node {node}: {outlook}");
-                self.add_router_wide_alarm("revert-pending", group, message);
+                self.add(AlarmKind::RevertPending, group, message);
             }
         }
     }
@@ -216,21 +199,31 @@ impl ConditionList<'_> {
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average_percent, load.busiest
             );
-            self.add_node_alarm("session-processing", "", message);
+            self.add(AlarmKind::SessionProcessing, "", message);
         }
         if load.busiest_thread_alarm.raised_duration().is_some() {
             let message = format!("one session processor is {:.0} % busy", load.busiest);
-            self.add_node_alarm("session-processing-thread", "", message);
+            self.add(AlarmKind::SessionProcessingThread, "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
-            ("memory", "memory", host.memory_percent, MEMORY_THRESHOLDS),
-            ("host-cpu", "cores", host.cpu_percent, CPU_THRESHOLDS),
+            (
+                AlarmKind::Memory,
+                "memory",
+                host.memory_percent,
+                MEMORY_THRESHOLDS,
+            ),
+            (
+                AlarmKind::HostCpu,
+                "cores",
+                host.cpu_percent,
+                CPU_THRESHOLDS,
+            ),
         ] {
             let Some(percent) = percent else { continue };
             let reading = ThresholdLevel::from_percent(percent, trigger, clear);
             if reading != ThresholdLevel::Low {
                 let message = format!("{percent:.0} % of the machine's {what} in use");
-                self.add_node_alarm(kind, "", message).threshold_level = reading;
+                self.add(kind, "", message).threshold_level = reading;
             }
         }
     }
@@ -247,7 +240,7 @@ impl ConditionList<'_> {
             if reading != ThresholdLevel::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
-                self.add_router_wide_alarm("table-full", name, message)
+                self.add(AlarmKind::TableFull, name, message)
                     .threshold_level = reading;
             }
         }
@@ -257,7 +250,11 @@ impl ConditionList<'_> {
         for (resource, host) in most_refused_host_by_resource(self.ctx) {
             let resource = resource.as_str();
             let message = format!("host {host} has reached its limit of {resource}");
-            self.add_node_alarm("host-limit", &format!("{resource} of {host}"), message);
+            self.add(
+                AlarmKind::HostLimit,
+                &format!("{resource} of {host}"),
+                message,
+            );
         }
     }
 
@@ -266,19 +263,16 @@ impl ConditionList<'_> {
         for (kind, subject, message) in
             member_alarm_conditions(&members, self.ctx.clock.unix_millis())
         {
-            self.add_router_wide_alarm(kind, subject, message);
+            self.add(kind, subject, message);
         }
     }
 
     fn check_services(&mut self) {
-        let report = self.ctx.service_fault_report.get();
-        for fault in &report.faults {
-            let (kind, message) = (fault.kind.as_str(), fault.message.clone());
-            if super::services::ROUTER_WIDE_ALARMS.contains(&kind) {
-                self.add_router_wide_alarm(kind, &fault.subject, message);
-            } else {
-                self.add_node_alarm(kind, &fault.subject, message);
-            }
+        for fault in &self.ctx.service_fault_report.get().faults {
+            self.add_named(&fault.kind, &fault.subject, fault.message.clone());
+        }
+        for alarm in self.ctx.features.iter().flat_map(context::Feature::alarms) {
+            self.add(alarm.kind, &alarm.subject, alarm.message);
         }
     }
 
@@ -291,25 +285,11 @@ impl ConditionList<'_> {
         }) {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
-                self.add_node_alarm("interface-disabled", &it.name, message);
+                self.add(AlarmKind::InterfaceDisabled, &it.name, message);
             } else if it.oper != "up" {
                 let message = format!("interface {} is operationally down", it.name);
-                self.add_node_alarm("interface-down", &it.name, message);
+                self.add(AlarmKind::InterfaceDown, &it.name, message);
             }
-        }
-    }
-
-    fn check_routing(&mut self) {
-        let routing = answer_routing(self.ctx);
-        let neighbors = routing.bgp_neighbors.iter();
-        for it in neighbors.filter(|it| !is_established(it)) {
-            let message = format!("BGP neighbour {} is not established", it.address);
-            self.add_router_wide_alarm("bgp-neighbor-down", &it.address, message);
-        }
-        let daemons = routing.daemons.iter();
-        for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
-            let message = format!("{} has exited unexpectedly", it.name);
-            self.add_node_alarm("process-exited", &it.name, message);
         }
     }
 }
@@ -337,7 +317,7 @@ mod tests {
             ];
             let found = member_alarm_conditions(&members, MILLIS_PER_DAY).into_iter();
             found
-                .map(|(kind, subject, _)| format!("{kind} {subject}"))
+                .map(|(kind, subject, _)| format!("{} {subject}", kind.as_str()))
                 .collect::<Vec<_>>()
         };
         assert!(found("1", 16).is_empty());

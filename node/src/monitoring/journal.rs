@@ -7,6 +7,9 @@ use alarms::{
     AlarmEvaluator, Author, Entry, EntryPayload, EventNote, Journal, JournalView, SequenceParity,
     Topic, VersionVector,
 };
+use context::peer::PeerClient;
+use context::peer::client::RAFT_SILENCE_UNTIL_UNREACHABLE;
+use context::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use runtime::actor::{Actor, Event};
 use runtime::{Mailbox, Subsystem, watch};
 use tokio::sync::oneshot;
@@ -16,9 +19,8 @@ use super::MonitoringContext;
 use super::commits::ConfigCommitTracker;
 use super::peer_losses::SvrPeerSessionLosses;
 use super::state_changes::StateTracker;
-use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
-use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, RAFT_SILENCE_UNTIL_UNREACHABLE, Request};
-use crate::records::{JournalInput, JournalSnapshot, MonitoringStores};
+use crate::peer_calls;
+use crate::records::{JournalInput, JournalSnapshot, MAX_JOURNAL_BATCH, MonitoringStores};
 
 const PEER_JOURNAL_FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 const PEER_FETCH_TIMEOUT_BEFORE_WRITE: Duration = Duration::from_millis(200);
@@ -39,7 +41,7 @@ pub(super) fn start(
     let (view, now) = (&ctx.view, ctx.view.clock.now());
     let stream = JournalReplication {
         records: ctx.stores.clone(),
-        peer: ctx.peer.clone(),
+        peer: ctx.view.peer.clone(),
         last_seen_journal: Arc::default(),
         peer_vector: ctx.stores.peer_version_vector.subscribe(),
     };
@@ -97,7 +99,7 @@ impl Actor for JournalActor {
         // Cancel safe: no branch consumes input until it completes.
         tokio::select! {
             input = self.inputs.next() => input.map(Box::new).map(JournalMessage::Input),
-            Ok(()) = self.ctx.view.running_config.changed() => Some(JournalMessage::ConfigChanged),
+            Ok(()) = self.ctx.view.node.running_config.changed() => Some(JournalMessage::ConfigChanged),
             Ok(()) = self.ctx.view.thread_stats.changed() => Some(JournalMessage::StatsSampled),
         }
     }
@@ -135,8 +137,13 @@ impl JournalActor {
 
     /// Fetches and merges one batch of the peer's journal entries, and returns their number.
     async fn fetch_from_peer(&mut self, timeout: Duration) -> usize {
-        let request = Request::Journal(self.journal.version_vector());
-        let reply = self.ctx.peer.call(request, timeout).await;
+        let request = self.journal.version_vector();
+        let reply = self
+            .ctx
+            .view
+            .peer
+            .call(peer_calls::JOURNAL, request, timeout)
+            .await;
         let entries: Vec<Entry> = reply.unwrap_or_default();
         let count = entries.len();
         self.is_changed |= self.journal.merge(entries);
@@ -288,8 +295,8 @@ impl ReplicationStream for JournalReplication {
         let known = self.records.snapshot.get().journal.version_vector();
         let reply = self
             .peer
-            .call(Request::Journal(known), PEER_JOURNAL_FETCH_TIMEOUT);
-        let Ok::<Vec<Entry>, _>(entries) = reply.await else {
+            .call(peer_calls::JOURNAL, known, PEER_JOURNAL_FETCH_TIMEOUT);
+        let Ok(entries) = reply.await else {
             return ExchangeOutcome::Failed;
         };
         let count = entries.len();

@@ -61,7 +61,7 @@ impl SvrPeerSessionLosses {
         let peers = peers.filter(move |(_, it)| it.incident_end_times.len() >= often);
         peers.map(move |(name, _)| FaultCondition {
             key: AlarmKey {
-                kind: "peer-loses-sessions".to_owned(),
+                kind: alarms::AlarmKind::PeerLosesSessions.as_str().to_owned(),
                 node: None,
                 subject: name.to_string(),
             },

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use archive::FrameBatch;
+use context::format::millis;
+use context::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use metrics::{Reading, Sampler, Series};
 use runtime::actor::{Actor, Event};
 use runtime::{Subsystem, watch};
@@ -15,10 +17,7 @@ use types::retention::Tier;
 use types::stat::Metric;
 
 use super::{MonitoringContext, journal};
-use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
-use crate::peer::rpc::Request;
-use crate::process::format::millis;
-use crate::records::traffic::TrafficMeter;
+use crate::peer_calls;
 use crate::records::writer::{self, Archive, JournalWriter};
 use crate::records::{MetricStoreStats, MonitoringStoreChannels};
 use crate::status::NodeView;
@@ -46,17 +45,6 @@ pub(super) fn start(
     journal::start(ctx, stored, ends.journal_inputs, ends.snapshot, subsystem);
     let writer = JournalWriter::new(ctx.stores.clone(), view.clock);
     subsystem.spawn_actor("journal writer", view.clock, writer);
-    let meter = TrafficMeter {
-        site: view.identity.clone(),
-        clock: view.clock,
-        data_plane: view.data_plane.clone(),
-        running: view.running_config.clone(),
-        summary: ends.traffic,
-        samples: std::collections::VecDeque::new(),
-        sampled_at: view.clock.now(),
-        clients: crate::records::clients::ClientMeter::default(),
-    };
-    subsystem.spawn_actor("traffic meter", view.clock, meter);
     let recorder = MetricRecorder {
         ctx: ctx.clone(),
         stats: ends.store_stats,
@@ -236,10 +224,11 @@ async fn fetch_peer_metrics(ctx: &MonitoringContext) -> Option<bool> {
         it.open_metric_store(node.as_str())
             .replica_position(now, &kept)
     };
-    let request = Request::Metrics(ctx.stores.with_archive(position).await.ok()?);
+    let request = ctx.stores.with_archive(position).await.ok()?;
     let mut batch: FrameBatch = ctx
+        .view
         .peer
-        .call(request, PEER_METRIC_FETCH_TIMEOUT)
+        .call(peer_calls::METRICS, request, PEER_METRIC_FETCH_TIMEOUT)
         .await
         .ok()?;
     batch.defer_future_frames(now);

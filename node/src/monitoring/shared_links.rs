@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use alarms::AlarmKind;
 use vrrp::{FrameKind, GroupStatus};
 
 use crate::status::NodeView;
 
 /// The kind of alarm, the subject and the message of each foreign VRRP router and each lost kind of frame.
-pub(super) fn faults(view: &NodeView) -> Vec<(&'static str, String, String)> {
+pub(super) fn faults(view: &NodeView) -> Vec<(AlarmKind, String, String)> {
     let mut found = Vec::new();
     for status in view.roles.statuses() {
         found.extend(foreign_routers(&status));
@@ -16,7 +17,7 @@ pub(super) fn faults(view: &NodeView) -> Vec<(&'static str, String, String)> {
     found
 }
 
-fn foreign_routers(status: &GroupStatus) -> impl Iterator<Item = (&'static str, String, String)> {
+fn foreign_routers(status: &GroupStatus) -> impl Iterator<Item = (AlarmKind, String, String)> {
     status.members.iter().filter_map(|member| {
         let router = member.ignored_router?;
         let (address, vrid, device) = (router.address, member.vrid, &member.device);
@@ -28,14 +29,14 @@ fn foreign_routers(status: &GroupStatus) -> impl Iterator<Item = (&'static str, 
         let message =
             format!("{sender} advertises virtual router {vrid} on {device}, and is ignored");
         Some((
-            "foreign-vrrp-router",
+            AlarmKind::ForeignVrrpRouter,
             format!("{device} {}", member.family),
             message,
         ))
     })
 }
 
-fn lost_frames(view: &NodeView, status: &GroupStatus) -> Vec<(&'static str, String, String)> {
+fn lost_frames(view: &NodeView, status: &GroupStatus) -> Vec<(AlarmKind, String, String)> {
     let mut interfaces = BTreeMap::<_, Vec<_>>::new();
     for (interface, kind) in &status.link_checks.lost_frames {
         let mut members = status.members.iter();
@@ -69,7 +70,7 @@ fn lost_frames(view: &NodeView, status: &GroupStatus) -> Vec<(&'static str, Stri
                 ""
             };
             let message = format!("interface {first}{others} ({device}): {effect} are lost");
-            Some(("frames-lost", format!("{device} {name}"), message))
+            Some((AlarmKind::FramesLost, format!("{device} {name}"), message))
         });
     faults.collect()
 }

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use alarms::{EntryPayload, EventNote, GroupInfo, StateChange, Topic, VirtualRouter};
+use context::format;
+use context::roles::switchover::GroupRole;
 use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
 use super::{MonitoringStores, RateLimitClass};
-use crate::process::format;
-use crate::roles::switchover::GroupRole;
 
 /// Link losses shorter than this are recorded as flaps. The once-per-second poll detects longer ones.
 const MAX_LINK_FLAP_DURATION: Duration = Duration::from_secs(2);

@@ -11,23 +11,22 @@ mod scenario;
 
 use std::time::Duration;
 
+use context::format::{self, micros};
+use context::identity::NodeIdentity;
+use context::peer::status_message;
+use context::roles::switchover::GroupRole;
 use ha::drill::{InterfacePacketLoss, PACKET_RATE_WINDOW, PacketCounts, PacketLossMeter};
 use ha::placement::{DRILL_SWITCHBACK_TIMEOUT, FAILOVER_DRILL_DURATION};
 use raft::Cluster;
 use raft_state::{ControlCommand, DrillOutcome, DrillReport};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, Mailbox, Shutdown};
+pub(crate) use scenario::DrillScenario;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use types::{Giid, Instant, NodeId};
 use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
 use crate::health::traffic::accepted_packet_counts;
-use crate::peer::status_message;
-use crate::process::format::{self, micros};
-use crate::process::site::NodeIdentity;
-use crate::roles::switchover::GroupRole;
-
-pub(crate) use scenario::DrillScenario;
 
 /// Capacity of the drill queue. One suffices, because each request holds the role-change lock.
 pub(crate) const DRILL_QUEUE_CAPACITY: usize = 1;

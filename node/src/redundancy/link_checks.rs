@@ -5,18 +5,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, NetworkInterface};
+use context::identity::NodeIdentity;
+use context::inputs::{InputChanged, WatchedInputs};
+use context::peer::status_message;
+use context::roles::GroupRoles;
+use context::running::RunningConfig;
 use ha::measured::HealthMeasurements;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Giid, Instant};
 use vrrp::{Connectivity, LinkCheckPlan, NetworkKind, NetworkPlan};
-
-use crate::configuration::running::RunningConfig;
-use crate::peer::status_message;
-use crate::plan;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::NodeIdentity;
-use crate::roles::GroupRoles;
 
 /// The interval for rereading the hosts to probe from the neighbour table, while the peer's hellos arrive on every
 /// network.

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use context::inputs::{InputChanged, WatchedInputs};
+use context::roles::GroupRoles;
 use forwarding::InterfaceRole;
 use runtime::actor::{Actor, Event};
 use types::{Giid, Instant};
-
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::roles::GroupRoles;
 
 /// How long the paths of a shared interface stay up without a carrier while the other node has all its links. That node
 /// takes over or lends its link in this time, so that no session has to leave its path.

@@ -4,6 +4,13 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::Duration;
 
+use context::identity::NodeIdentity;
+use context::inputs::{InputChanged, WatchedInputs};
+use context::roles::GroupRoles;
+use context::roles::switchover::{
+    GroupRole, SWITCHOVER_TIMEOUT, makes_switchover_unsafe, switchover_target,
+};
+use context::running::RunningConfig;
 use ha::measured::FaultImpact;
 use ha::placement::{
     ActiveRoleAction, DRILL_SWITCHBACK_TIMEOUT, EffectivePriority, FAILOVER_DRILL_DURATION,
@@ -11,21 +18,14 @@ use ha::placement::{
     SwitchoverDecider, SwitchoverInputs,
 };
 use ha::verdict::NodeFacts;
+use plan::{link_id_by_device_name, other_node};
 use raft::ControlGroupHandle;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Instant, NodeId, Revision, SwitchoverReason};
 use vrrp::{GroupStatus, NeighborReachability, StateName};
 
-use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
-use crate::plan::{self, link_id_by_device_name, other_node};
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::NodeIdentity;
-use crate::roles::GroupRoles;
-use crate::roles::switchover::{
-    GroupRole, SWITCHOVER_TIMEOUT, makes_switchover_unsafe, switchover_target,
-};
 
 /// The interval between role placement evaluations while no decision is pending. The revert window and maintenance end
 /// without an event.

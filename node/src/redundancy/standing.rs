@@ -3,16 +3,15 @@
 
 use std::time::Duration;
 
+use context::identity::NodeIdentity;
+use context::inputs::{InputChanged, WatchedInputs};
+use context::peer::status_message;
+use context::roles::switchover::GroupRole;
 use raft::Cluster;
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
 use types::{Instant, NodeId};
 use vrrp::{GroupStatus, Standing};
-
-use crate::peer::status_message;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::NodeIdentity;
-use crate::roles::switchover::GroupRole;
 
 const TRAFFIC_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The peer sends a status message every second.

@@ -2,17 +2,17 @@
 //!
 //! Raft elections depend on these events, so this actor never waits for a quorum, a queue or the disk.
 
+use context::format;
+use context::identity::NodeIdentity;
+use context::roles::GroupRoles;
+use context::roles::switchover::GroupRole;
 use ha::{ActiveRoleExit, Failover, FailoverHistory};
 use raft::ControlGroupHandle;
 use runtime::{Actor, Mailbox, actor, watch};
 use types::{Epoch, GroupId, Instant, PeerState};
 use vrrp::{Event, NeighborReachability, StateName, Transition};
 
-use crate::process::format;
-use crate::process::site::NodeIdentity;
 use crate::records::role_events::RoleEventLog;
-use crate::roles::GroupRoles;
-use crate::roles::switchover::GroupRole;
 
 /// Capacity of the queue of role and link events. The heartbeat thread never waits for it, and it fills only if the
 /// consumer is stuck.

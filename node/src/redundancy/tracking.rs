@@ -7,20 +7,20 @@
 use std::time::Duration;
 
 use config::valid::{Node, Router, RoutingPlacement, TrackedCondition, Vrrp};
+use context::faults::ServiceHealthReport;
+use context::identity::NodeIdentity;
+use context::inputs::{InputChanged, WatchedInputs};
+use context::roles::GroupRoles;
+use context::roles::switchover::GroupRole;
+use context::running::RunningConfig;
+use features::routing;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::Instant;
 use vrrp::{NeighborPenaltyInput, NeighborTracker, PriorityPenalty};
 
-use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
 use crate::health::conditions::TrackedConditionStatus;
-use crate::health::measured::ServiceHealthReport;
-use crate::process::inputs::{InputChanged, WatchedInputs};
-use crate::process::site::NodeIdentity;
-use crate::roles::GroupRoles;
-use crate::roles::switchover::GroupRole;
-use crate::routing;
 
 /// The polling interval for tracked conditions that are cheap to check, such as link state.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);

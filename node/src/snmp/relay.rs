@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use config::valid::Snmp;
+use features::local_services::VETH_LINUX_END;
 use nix::net::if_::if_nametoindex;
 use runtime::daemon::Namespace;
 use socket2::{Domain, Socket, Type};
@@ -15,8 +16,6 @@ use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::task::{self, JoinSet};
 use types::DropReason;
-
-use crate::local_services::VETH_LINUX_END;
 
 const MAX_DATAGRAM_LEN: usize = 65_535;
 /// snmpd never answers a request with a wrong community, so each request has this time limit.

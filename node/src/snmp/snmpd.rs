@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::bootstrap::Bootstrap;
 use config::valid::{Snmp, SnmpAuthentication, SnmpUser};
+use context::identity::NodeIdentity;
 use data_encoding::HEXLOWER;
 use identity::MIN_PLAUSIBLE_CLOCK_UNIX_S;
 use nix::mount::{MsFlags, mount};
@@ -15,8 +16,6 @@ use runtime::files::{self, ReadAccess};
 use telemetry::snmp::{SHA1, SHA256, SHA512, master_key_hex};
 use tokio::process::Command;
 use tokio::task::JoinSet;
-
-use crate::process::site::NodeIdentity;
 
 pub(super) const AGENTX_SOCKET: &str = "/run/agentx";
 const CONFIGURATION_FILE: &str = "/run/snmpd.conf";

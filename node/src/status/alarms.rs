@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use alarms::{AlarmDefinition, AlarmKey, AlarmShelves, Topic};
 use config::Valid;
+use context::format::refused;
 use ops::ApiError;
 use proto::ops::{Alarm, AlarmsReply, Event, EventsReply, ShowAlarmsRequest, ShowEventsRequest};
 
 use super::{NodeView, Query};
-use crate::process::format::refused;
 
 impl Query for ShowAlarmsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<AlarmsReply, ApiError> {

@@ -1,5 +1,6 @@
 //! `show cluster`.
 
+use context::format::millis;
 use ops::ApiError;
 use proto::ops::{Candidate, ClusterReply, RaftGroup, RaftMember, ShowClusterRequest, Survival};
 use raft::{GroupStatus, MemberStatus};
@@ -8,7 +9,6 @@ use types::NodeId;
 
 use super::quorum::quorum_status_section;
 use super::{NodeView, Query};
-use crate::process::format::millis;
 
 impl Query for ShowClusterRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ClusterReply, ApiError> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ::ha::drift::TableEquality;
 use ::ha::report::{DirectionStats, DriftStats};
+use context::format::millis;
 use ops::ApiError;
 use proto::ops::{
     DriftRepairs, HaDriftReply, ReplicationDirection, ShowHaDriftRequest, TableComparison,
@@ -11,11 +12,10 @@ use proto::ops::{
 use types::{DIGEST_SHARD_COUNT, Instant};
 
 use super::{NodeView, Query};
-use crate::process::format::millis;
 
 impl Query for ShowHaDriftRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaDriftReply, ApiError> {
-        let status = ctx.session_drift.cloned();
+        let status = ctx.features.sessions.watch_drift().cloned();
         let here = ctx.identity.node.as_str();
         let mut reply = HaDriftReply {
             collisions: status.nat_port_collisions,

@@ -137,7 +137,7 @@ fn consequence_row(consequence: FailurePrediction, group: Option<String>) -> HaC
         name,
         group,
         effect: consequence.effect,
-        gap_ms: consequence.outage_time.map(crate::process::format::millis),
+        gap_ms: consequence.outage_time.map(context::format::millis),
         sessions_lost: consequence.sessions_lost,
     }
 }

@@ -1,6 +1,5 @@
 //! `show faults`: the failed services, and the mistakes in addresses and tags that only the network can reveal.
 
-pub(crate) mod gateways;
 pub(super) mod vlans;
 
 use std::collections::BTreeMap;
@@ -8,11 +7,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use ops::ApiError;
+use plan::network_interfaces;
 use proto::ops::{FaultsReply, NetworkFault, ShowFaultsRequest};
 use types::{Hop, Name};
 
 use super::{NodeView, Query};
-use crate::plan::network_interfaces;
 
 /// How long the server of a port forward has to answer ARP or Neighbor Discovery.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,7 +29,7 @@ impl Query for ShowFaultsRequest {
             let peer = router.nodes.iter().find(|it| it.name != node.name);
             reply.active_peer = peer.map(|it| it.name.to_string());
         }
-        for missing in gateways::missing_gateways(ctx) {
+        for missing in features::routing::missing_gateways(&ctx.features.routing) {
             let fault = new_fault("no-gateway", missing.message(), &missing.next_step());
             reply.faults.push(fault);
         }
@@ -67,7 +66,7 @@ fn nat_target_fault(found: String) -> NetworkFault {
 
 /// Reports each port forward whose server has no route, or is in a connected subnet and does not answer.
 async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
-    let (routing, punt) = (ctx.routing.get(), ctx.data_plane.punt());
+    let (routing, punt) = (ctx.features.routing.get(), ctx.data_plane.punt());
     let (topology, valid) = (punt.topology(), ctx.valid_config());
     let mut servers = BTreeMap::<Hop, &Name>::new();
     for status in routing.service_paths.iter() {

@@ -33,7 +33,7 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     };
     let rules = firewall.rules.iter();
     let rules = rules.map(|it| rule_entry(it, &policy, &hits));
-    let users = crate::plan::tunnel_users::confined_peers(router);
+    let users = plan::tunnel_users::confined_peers(router);
     let rules = users
         .map(|(tunnel, peer)| vpn_user_entry(tunnel, peer))
         .chain(rules);
@@ -236,7 +236,7 @@ fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
         fetched: set.has_url_or_host_names().then_some(0),
         ..FirewallSet::default()
     };
-    if let Some(status) = ctx.address_sets.status(&set.name) {
+    if let Some(status) = ctx.features.address_sets.status(&set.name) {
         row.fetched = Some(status.range_count);
         row.fetched_unix_ms = status.fetched_unix_ms;
         row.error = status.error;

@@ -10,7 +10,6 @@ use proto::ops::{
 use types::{DropReason, Name};
 
 use super::{NodeView, Query};
-use crate::plan;
 
 impl Query for ShowRecentDropsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RecentDropsReply, ApiError> {
@@ -142,7 +141,7 @@ pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
     SessionRecordsReply {
         overflowed: losses.dropped_queue_full,
         suppressed: losses.rate_limited_denials,
-        collectors: ctx.session_record_collectors.cloned(),
+        collectors: ctx.features.session_records.collectors(),
         ..SessionRecordsReply::default()
     }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use ::ha::verdict::{Check, CheckFailure};
 use ::ha::{Failover, NodeRole};
 use ::vrrp::{GroupStatus, LinkStatus};
+use context::format::{micros, millis};
+use context::roles::switchover::GroupRole;
 use ops::ApiError;
 use proto::ops::{
     FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders, ShowHaRequest,
@@ -18,8 +20,6 @@ use super::quorum::quorum_loss_advice;
 use super::redundancy::group_interfaces;
 use super::{NodeView, Query, links};
 use crate::health::HealthSnapshot;
-use crate::process::format::{micros, millis};
-use crate::roles::switchover::GroupRole;
 
 /// How long `show ha` waits for the health snapshot to reflect a role change.
 const HEALTH_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);

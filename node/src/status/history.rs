@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use context::format::count_to_f64;
+use context::roles::switchover::GroupRole;
+use context::stats::labeled_stats;
 use ha::FailoverHistory;
 use ops::ApiError;
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, ShowHaHistoryRequest, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 use runtime::watch;
 
-use super::stats::labeled_stats;
 use super::{NodeView, Query};
-use crate::process::format::count_to_f64;
-use crate::roles::switchover::GroupRole;
 
 impl Query for ShowHaHistoryRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaHistoryReply, ApiError> {
@@ -110,8 +110,8 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
         i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
     };
     let convergences = state.convergences().for_takeover(group, epoch);
-    let sweeps =
-        convergences.map(|it| super::routing::post_takeover_route_sweep_row(it, taken.at_unix_ms));
+    let sweeps = convergences
+        .map(|it| features::routing::post_takeover_route_sweep_row(it, taken.at_unix_ms));
     Takeover {
         lost: impact.map(|record| LostSessions {
             not_replicated: record.lost_sessions.not_replicated,

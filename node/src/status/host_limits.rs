@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use context::format::count_to_f64;
+use context::stats::new_stat;
 use proto::ops::Stat;
 use types::{Host, LimitHits, Resource};
 
 use super::NodeView;
-use super::stats::new_stat;
-use crate::process::format::count_to_f64;
 
 fn per_host_limit_hits(ctx: &NodeView) -> [LimitHits; 3] {
     [
         ctx.data_plane.status().hosts_at_resource_limits(),
-        ctx.dhcp.dhcp_host_limit_violations(),
-        ctx.dhcp.dns_host_limit_violations(),
+        ctx.features.dhcp.service().dhcp_host_limit_violations(),
+        ctx.features.dhcp.service().dns_host_limit_violations(),
     ]
 }
 

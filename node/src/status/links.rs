@@ -1,12 +1,12 @@
 //! `show ha links` and the HA link metrics.
 
 use ::vrrp::LinkStatus;
+use context::format::{count_to_f64, micros};
+use context::stats::{bool_value, count_value, labeled_stats};
 use ops::ApiError;
 use proto::ops::{HaLinkDetail, HaLinksReply, ShowHaLinksRequest, Stat};
 
-use super::stats::{bool_value, count_value, labeled_stats};
 use super::{NodeView, Query};
-use crate::process::format::{count_to_f64, micros};
 
 impl Query for ShowHaLinksRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaLinksReply, ApiError> {

@@ -1,5 +1,6 @@
 //! `tandem cluster status`: members and open join tokens.
 
+use context::format::millis;
 use ops::ApiError;
 use proto::ops::{ClusterMember, MembersReply, ShowMembersRequest};
 use raft::{GroupStatus, MemberRole, MembershipAdminHandle, UnusedJoinToken};
@@ -7,7 +8,6 @@ use raft_state::MemberRecord;
 use types::NodeId;
 
 use super::{NodeView, Query};
-use crate::process::format::millis;
 
 impl Query for ShowMembersRequest {
     async fn answer(self, ctx: &NodeView) -> Result<MembersReply, ApiError> {

@@ -5,13 +5,13 @@ use std::env::consts::ARCH;
 
 use forwarding::FastPathState;
 use ops::ApiError;
+use plan::forwarding::{available_cores, worker_count_reason};
 use proto::ops::{
     PlatformDevice, PlatformReply, ShowPlatformRequest, ShowVersionRequest, VersionReply,
 };
 
 use super::alarms::alarm_count;
 use super::{NodeView, Query};
-use crate::plan::forwarding::{available_cores, worker_count_reason};
 
 impl Query for ShowVersionRequest {
     async fn answer(self, ctx: &NodeView) -> Result<VersionReply, ApiError> {

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use ::vrrp::{
-    BfdStatus, GroupState, GroupStatus, NeighborReachability, NeighborStatus, PeerStatus,
-};
+use ::vrrp::{GroupState, GroupStatus, NeighborReachability, NeighborStatus, PeerStatus};
+use context::format;
+use context::format::bfd_session_row;
 use ops::ApiError;
 use proto::ops::{
-    BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, ShowRedundancyGroupsRequest,
+    GroupMember, RedundancyGroup, RedundancyGroupsReply, ShowRedundancyGroupsRequest,
     TrackedCondition, TrackedNeighbor,
 };
 
 use super::{NodeView, Query};
 use crate::health::conditions::TrackedConditionStatus;
-use crate::process::format;
-use crate::process::format::micros;
 use crate::redundancy::placement;
 
 impl Query for ShowRedundancyGroupsRequest {
@@ -124,14 +122,4 @@ fn condition_row(found: &TrackedConditionStatus) -> TrackedCondition {
 /// The priority minus the tracking `penalty`, but at least 1, as in advertisements.
 fn effective_priority(priority: u8, penalty: u16) -> u32 {
     u32::from(priority).saturating_sub(penalty.into()).max(1)
-}
-
-pub(super) fn bfd_session_row(status: BfdStatus) -> BfdSession {
-    BfdSession {
-        state: status.state.to_string(),
-        remote_state: status.remote_state.to_string(),
-        diagnostic: u32::from(status.diagnostic.code()),
-        tx_interval_us: status.tx_interval.map(micros),
-        detection_time_us: status.detection_time.map(micros),
-    }
 }

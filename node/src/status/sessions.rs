@@ -3,17 +3,15 @@
 
 use std::collections::HashMap;
 
+use context::format::{data_plane_stopped_error, millis};
+use context::stats::{count_value, labeled_stats};
 use forwarding::SessionTraffic;
 use ops::view::SessionCollector;
 use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, ShowSessionsRequest, Stat};
-use types::stat::MetricFamily;
-use types::{Direction, Giid, Name};
+use types::{Direction, Giid};
 
-use super::stats::{count_value, labeled_stats};
 use super::{NodeView, Query};
-use crate::process::format::{data_plane_stopped_error, millis};
-use crate::records::traffic::TrafficStats;
 
 impl Query for ShowSessionsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<SessionsReply, ApiError> {
@@ -67,7 +65,7 @@ impl Query for ShowSessionsRequest {
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let counts = ctx.data_plane.status().counters();
     let (revalidating, nat_ports) = (counts.sessions_to_revalidate, counts.nat_ports_in_use);
-    let all = ctx.monitoring.traffic.get().total;
+    let all = ctx.features.traffic.get().total;
     let (received, transmitted) = (all.received, all.transmitted);
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
     let utilization = ctx.thread_stats.get().load.average_percent;
@@ -96,30 +94,4 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
         ("source-nat-port-count", count_value(nat_ports.into())),
     ];
     labeled_stats(&[], figures)
-}
-
-pub(crate) fn traffic_stats_by(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
-    let traffic = ctx.monitoring.traffic.get();
-    let rows = traffic.stats_of_metric_family(family);
-    rows.flat_map(labeled_traffic_stats).collect()
-}
-
-fn labeled_traffic_stats((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {
-    let (received, transmitted) = (it.received, it.transmitted);
-    let figures = [
-        ("bandwidth", Some(received.total + transmitted.total)),
-        ("bandwidth-received", Some(received.total)),
-        ("bandwidth-received-tcp", Some(received.tcp)),
-        ("bandwidth-received-udp", Some(received.udp)),
-        ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
-        ("bandwidth-transmitted", Some(transmitted.total)),
-        ("bandwidth-transmitted-tcp", Some(transmitted.tcp)),
-        ("bandwidth-transmitted-udp", Some(transmitted.udp)),
-        ("bandwidth-udp", Some(received.udp + transmitted.udp)),
-        ("packets", Some(it.packets_per_s)),
-        ("session-arrival-rate", Some(it.opened_per_s)),
-        ("session-count", count_value(it.sessions)),
-        ("session-departure-rate", Some(it.ended_per_s)),
-    ];
-    labeled_stats(&[name.as_str()], figures)
 }

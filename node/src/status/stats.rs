@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use alarms::AlarmDefinition;
-use proto::ops::{HaConsequence, Interface, PeerPath, Stat, VirtualRouter};
+use context::format::{count_to_f64, millis};
+use context::stats::{bool_value, count_value, labeled_stats, new_stat, size_value};
+use proto::ops::{HaConsequence, Interface, Stat, VirtualRouter};
 use raft::{GroupStatus, RaftStats};
 use telemetry::Signal;
 use types::DropReason;
@@ -17,43 +19,29 @@ use super::ha::answer_ha;
 use super::history::failover_stats;
 use super::interfaces::answer_interfaces;
 use super::links::link_stats;
-use super::peers::{answer_peers, svr_metadata_stats, svr_session_recovery_stats};
-use super::routes::{fib_stats, rib_stats, route_update_stats};
-use super::sessions::{session_stats, traffic_stats_by};
+use super::sessions::session_stats;
 use super::tables::{TableUsage, table_usage};
 use super::threads::{first_packet_processing_stats, thread_stats};
 use super::vrrp::answer_vrrp;
-use crate::process::format::{count_to_f64, millis};
 
-pub(crate) type MetricNameAndValue = (&'static str, Option<f64>);
-
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other families belong to features"
+)]
 pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
     match family {
         MetricFamily::Threads => thread_stats(ctx),
         MetricFamily::InternalApplication => first_packet_processing_stats(ctx),
         MetricFamily::Sessions => session_stats(ctx),
-        MetricFamily::ByService
-        | MetricFamily::ByTenant
-        | MetricFamily::ByServiceRoute
-        | MetricFamily::ByDeviceInterface
-        | MetricFamily::ByNetworkInterface => traffic_stats_by(ctx, family),
         MetricFamily::Failovers => failover_stats(ctx),
-        MetricFamily::Rib => rib_stats(ctx),
         MetricFamily::Tables => stats_per_row(&table_usage(ctx), table_stats),
         MetricFamily::HostLimits => super::host_limits::host_limit_stats(ctx),
-        MetricFamily::Mdns => mdns_stats(ctx),
         MetricFamily::Alarms => alarm_stats(ctx),
         MetricFamily::Audit => {
             let audited = ctx.monitoring.snapshot.get().audit_entry_count;
             labeled_stats(&[], [("events produced", count_value(audited))])
         }
         MetricFamily::Config => config_stats(ctx),
-        MetricFamily::DhcpClient => super::dhcp_client::dhcp_client_stats(ctx),
-        MetricFamily::Tunnels => super::tunnels::tunnel_stats(ctx),
-        MetricFamily::Uplinks => super::uplinks::uplink_stats(ctx),
-        MetricFamily::Metadata => svr_metadata_stats(ctx),
-        MetricFamily::SessionRecovery => svr_session_recovery_stats(ctx),
-        MetricFamily::PeerPaths => stats_per_row(&answer_peers(ctx).paths, peer_path_stats),
         MetricFamily::FailureImpact => stats_per_row(
             &predicted_failure_effects(ctx),
             predicted_failure_impact_stats,
@@ -70,10 +58,6 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
             stats_per_row(&answer_interfaces(ctx).interfaces, interface_stats)
         }
         MetricFamily::Drops => drop_stats(ctx),
-        MetricFamily::DhcpServer => super::dhcp_server_stats::dhcp_server_stats(ctx),
-        MetricFamily::Fib => fib_stats(ctx),
-        MetricFamily::RouteUpdates => route_update_stats(ctx),
-        MetricFamily::Dns => super::dns::dns_stats(ctx),
         MetricFamily::Host => host_stats(ctx),
         MetricFamily::WebSocket => websocket_stats(&ctx.web.websocket_stats()),
         MetricFamily::Telemetry => Signal::ALL
@@ -81,6 +65,11 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
             .flat_map(|it| otlp_signal_stats(it, ctx.exporter.export_counters(it)))
             .collect(),
         MetricFamily::MetricStore => metric_store_stats(ctx),
+        _ => ctx
+            .features
+            .iter()
+            .find_map(|it| it.stats(family))
+            .unwrap_or_default(),
     }
 }
 
@@ -107,19 +96,6 @@ fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
         ("series", count_value(store.series)),
     ];
     labeled_stats(&[], values)
-}
-
-fn mdns_stats(ctx: &NodeView) -> Vec<Stat> {
-    let counters = &ctx.multicast.mdns_counters;
-    let values = [
-        ("relayed", &counters.relayed_messages),
-        ("sent", &counters.sent_copies),
-    ];
-    let relaxed = core::sync::atomic::Ordering::Relaxed;
-    labeled_stats(
-        &[],
-        values.map(|(name, it)| (name, count_value(it.load(relaxed)))),
-    )
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
@@ -291,18 +267,6 @@ fn otlp_signal_stats(signal: Signal, counts: telemetry::ExportCounters) -> Vec<S
     labeled_stats(&[signal.as_str()], values)
 }
 
-fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
-    let quality = path.quality;
-    let values = [
-        ("jitter", quality.map(|it| count_to_f64(it.jitter_us))),
-        ("latency", quality.map(|it| count_to_f64(it.latency_us))),
-        ("loss", quality.map(|it| it.loss_percent)),
-        ("mtu", path.mtu.map(f64::from)),
-        ("up", bool_value(path.status == "up")),
-    ];
-    labeled_stats(&[&path.peer, &path.name], values)
-}
-
 fn predicted_failure_impact_stats(failure: &HaConsequence) -> Vec<Stat> {
     let values = [
         ("survived", bool_value(failure.gap_ms.is_some())),
@@ -342,37 +306,4 @@ fn interface_stats(interface: &Interface) -> Vec<Stat> {
         ("up", bool_value(interface.oper == "up")),
     ];
     labeled_stats(&[&interface.name], values)
-}
-
-/// Builds one `Stat` with `labels` for each metric that has a value.
-pub(crate) fn labeled_stats(
-    labels: &[&str],
-    values: impl IntoIterator<Item = MetricNameAndValue>,
-) -> Vec<Stat> {
-    let known = |(metric, value): MetricNameAndValue| Some(new_stat(metric, labels, value?));
-    values.into_iter().filter_map(known).collect()
-}
-
-pub(crate) fn new_stat(metric: &str, labels: &[&str], value: f64) -> Stat {
-    Stat {
-        metric: metric.to_owned(),
-        labels: labels.iter().map(ToString::to_string).collect(),
-        value,
-    }
-}
-
-#[expect(
-    clippy::unnecessary_wraps,
-    reason = "used in arrays with values that are optional"
-)]
-pub(crate) const fn count_value(count: u64) -> Option<f64> {
-    Some(count_to_f64(count))
-}
-
-fn size_value(size: usize) -> Option<f64> {
-    size.try_into().ok().map(count_to_f64)
-}
-
-pub(crate) fn bool_value(is_so: bool) -> Option<f64> {
-    count_value(is_so.into())
 }

@@ -1,7 +1,8 @@
 //! Usage and limits of the data plane's tables.
 
+use context::format::count_to_f64;
+
 use super::NodeView;
-use crate::process::format::count_to_f64;
 
 pub(crate) struct TableUsage {
     pub(crate) name: String,

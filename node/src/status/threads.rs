@@ -1,11 +1,11 @@
 //! `show processors`, and the metrics of threads and their queues.
 
+use context::format::{count_to_f64, millis};
+use context::stats::new_stat;
 use ops::ApiError;
 use proto::ops::{ActorStatus, Processor, ProcessorsReply, ShowProcessorsRequest, Stat};
 
-use super::stats::new_stat;
 use super::{NodeView, Query};
-use crate::process::format::{count_to_f64, millis};
 use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
 
 /// The process label in thread metrics. It is the name that SSR uses for its forwarding process.

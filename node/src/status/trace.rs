@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::valid::Router;
+use context::format::data_plane_stopped_error;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
 use forwarding::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
@@ -12,7 +13,6 @@ use proto::ops::TraceReply;
 use types::{DropReason, FlowKey, Name};
 
 use super::NodeView;
-use crate::process::format::data_plane_stopped_error;
 
 /// Evaluates `flow` against the running configuration, or against a compiled `candidate` configuration.
 pub(crate) async fn trace_flow(
@@ -211,7 +211,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
 
 fn explain_silent_next_hop(ctx: &NodeView, trace: &Trace, egress: &str) -> String {
     let next_hop = trace.next_hop.map(|(ip, _)| ip);
-    let mut missing = super::faults::gateways::missing_gateways(ctx).into_iter();
+    let mut missing = features::routing::missing_gateways(&ctx.features.routing).into_iter();
     let cause = missing.find(|it| next_hop.is_some_and(|ip| it.affects(egress, ip)));
     format!(
         "Next hop {} on {egress} does not answer ARP or neighbour solicitations.{}",

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ::vrrp::frame::Invalid;
 use ::vrrp::{Family, MemberStatus, Priority};
+use context::format::{micros, millis};
 use ops::ApiError;
 use proto::ops::{InvalidAdverts, ShowVrrpRequest, VirtualRouter, VrrpReply};
 use types::MacAddr;
 
 use super::{NodeView, Query};
-use crate::process::format::{micros, millis};
 
 impl Query for ShowVrrpRequest {
     async fn answer(self, ctx: &NodeView) -> Result<VrrpReply, ApiError> {

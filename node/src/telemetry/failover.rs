@@ -12,7 +12,7 @@ use types::{Epoch, Instant, Name};
 use super::TelemetryContext;
 use super::failover_trace::FailoverTrace;
 use super::moved_sessions::MIGRATION_WINDOW_AFTER_TAKEOVER;
-use crate::roles::history::session_loss::LOSS_WINDOW_AFTER_TAKEOVER;
+use crate::role_history::session_loss::LOSS_WINDOW_AFTER_TAKEOVER;
 
 /// How long the export of a failover's root span waits for the count of lost sessions, which is recorded after the
 /// takeover.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use context::format::count_to_f64;
 use ha::timeline::FailoverReason;
 use raft_state::{RoleChange, TakeoverPhases};
 use telemetry::kinds::{FAILOVER_DURATION, FAILOVER_SESSIONS, FAILOVERS, OUTAGE_DURATION};
@@ -14,7 +15,6 @@ use types::{Epoch, Name};
 
 use super::TelemetryContext;
 use super::failover_trace::{CAUSE_KEY, PHASE_KEY, phase_spans, takeover_time_range};
-use crate::process::format::count_to_f64;
 
 #[rustfmt::skip]
 const FAILOVER_PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];

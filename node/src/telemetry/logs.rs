@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use alarms::{AlarmDefinition, StateChange, Topic};
+use features::peering::PEER_PATH_EVENT_PREFIX;
 use telemetry::{AttributeValue, EventRecord, ExportPriority};
 use types::Instant;
 use types::alarm::Severity;
 
 use super::{JournalReader, TelemetryContext, unix_nanos};
-use crate::records::{LOGIN_AUDIT_PREFIX, PEER_PATH_EVENT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX};
+use crate::records::{LOGIN_AUDIT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX};
 use crate::status::alarms::answer_alarms;
 
 pub(super) const PROCESS_EXITED_EVENT: &str = "tandem.process.exited";

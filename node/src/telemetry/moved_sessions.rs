@@ -5,9 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use context::format::millis;
 use parking_lot::Mutex;
-
-use crate::process::format::millis;
 
 /// The migration of WebSocket sessions from the peer counts as complete after this long without another one.
 const IDLE_TIME_ENDING_MIGRATION: Duration =

@@ -4,9 +4,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use config::valid::Collector;
+use plan::management::collector_options;
 use telemetry::{Collectors, OtelEnvironment, Signal};
 
-use crate::plan::management::collector_options;
 use crate::status::NodeView;
 
 const DEFAULT_EXPORT_INTERVAL: Duration = Duration::from_secs(15);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use context::format::count_to_f64;
 use forwarding::stats::sessions::SessionStats;
 use ops::web::CompletedRestCall;
 use proto::ops::CommitConfigReply;
@@ -15,7 +16,6 @@ use telemetry::{ExportPriority, Span, TraceId};
 use tracing::field::Empty;
 
 use super::{TelemetryContext, collect, unix_nanos};
-use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 
 /// Creates the tracing span of a configuration commit; a disabled span for a dry run.

@@ -2,14 +2,14 @@
 
 use anyhow::Context;
 use config::valid::{Node, SessionProcessorCount};
+use context::roles::GroupRoles;
+use context::roles::switchover::GroupRole;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, Subsystem};
 use types::{Epoch, GroupEpochGates, GroupId};
 use vrrp::GroupPlan;
 
 use crate::redundancy::takeover;
-use crate::roles::GroupRoles;
-use crate::roles::switchover::GroupRole;
 
 pub(super) fn start_data_plane(
     (plan, unresolved): (forwarding::Plan, Vec<routing::UnresolvedRoute>),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use types::Instant;
 
-use crate::catalog::AlarmDefinition;
+use crate::definition::AlarmDefinition;
 use crate::journal::{AlarmKey, EntryPayload, single_line};
 use crate::view::JournalView;
 use crate::window::{Hysteresis, HysteresisState, ThresholdLevel};

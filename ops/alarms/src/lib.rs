@@ -12,15 +12,17 @@ mod catalog;
 mod causes;
 mod change;
 mod commit;
+mod definition;
 mod evaluator;
 mod journal;
 mod shelving;
 mod view;
 mod window;
 
-pub use catalog::{AlarmDefinition, CATALOG};
+pub use catalog::{AlarmKind, CATALOG};
 pub use causes::root_cause_indices;
 pub use change::{GroupInfo, StateChange, VirtualRouter};
+pub use definition::{AlarmDefinition, AlarmScope};
 pub use evaluator::{AlarmEvaluator, FaultCondition};
 pub use journal::{
     AlarmKey, Author, Entry, EntryPayload, EventNote, Journal, SequenceParity, Topic, VersionVector,

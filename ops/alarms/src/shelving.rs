@@ -3,7 +3,7 @@
 use config::valid::{AlarmSuppressionRule, MatchAllOrAny, Router};
 use regex_lite::Regex;
 
-use crate::catalog::AlarmDefinition;
+use crate::definition::AlarmDefinition;
 use crate::journal::AlarmKey;
 
 /// The configured alarm shelves (rules that suppress matching alarms) that apply to one router.

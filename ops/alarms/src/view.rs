@@ -6,7 +6,7 @@ use std::sync::Arc;
 use types::alarm::Severity;
 
 use crate::StateChange;
-use crate::catalog::AlarmDefinition;
+use crate::definition::AlarmDefinition;
 use crate::journal::{AlarmKey, Entry, EntryPayload, Journal, Topic};
 
 /// A currently active alarm, derived from the journal.

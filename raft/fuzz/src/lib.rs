@@ -6,7 +6,7 @@ mod input;
 #[path = "../../tests/memory/mod.rs"]
 mod memory;
 /// The production code with which a node decodes its peer's status messages.
-#[path = "../../../node/src/peer/status_message.rs"]
+#[path = "../../../node/context/src/peer/status_message.rs"]
 #[expect(dead_code, reason = "a node also sends them")]
 mod notice;
 

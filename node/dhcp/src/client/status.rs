@@ -1,5 +1,7 @@
 //! What operators see of a DHCP client, and the commands that they can give it.
 
+use alarms::AlarmKind;
+
 use super::Lease;
 
 /// The state of a DHCP client.
@@ -20,13 +22,13 @@ pub struct ClientStatus {
 
 impl ClientStatus {
     /// The alarm that the running client of the interface `name` raises, if its lease is missing or unusable.
-    pub fn alarm_kind_and_message(&self, name: &str) -> Option<(&'static str, String)> {
+    pub fn alarm_kind_and_message(&self, name: &str) -> Option<(AlarmKind, String)> {
         self.state?;
         if self.lease.is_some() {
             let message = format!("the DHCP lease of {name} names no router");
             return self
                 .is_uplink_without_route
-                .then_some(("dhcp-no-router", message));
+                .then_some((AlarmKind::DhcpNoRouter, message));
         }
         let reason = if self.is_released {
             "an operator released it; 'tandem request dhcp renew' obtains a new one"
@@ -35,7 +37,7 @@ impl ClientStatus {
             refusal.unwrap_or("no server has granted one")
         };
         let message = format!("{name} has no DHCP lease: {reason}");
-        Some(("dhcp-no-lease", message))
+        Some((AlarmKind::DhcpNoLease, message))
     }
 }
 

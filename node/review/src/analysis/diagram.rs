@@ -464,7 +464,7 @@ impl DecisionDiagrams {
 
     fn cursor(&self, node: Node, level: Level) -> Cursor {
         let branch = self.branches.get(node.0 as usize);
-        let branch = branch.filter(|it| it.levels.trailing_zeros() == level.into());
+        let branch = branch.filter(|it| it.levels.trailing_zeros() == u32::from(level));
         let edges = branch.map_or(0..0, |it| {
             it.first_edge as usize..(it.first_edge + it.edge_count) as usize
         });

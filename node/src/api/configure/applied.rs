@@ -8,7 +8,7 @@ use raft_state::ControlState;
 use types::{Instant, Revision};
 
 use crate::api::Api;
-use crate::peer::rpc::Request;
+use crate::peer_calls;
 use crate::status::NodeView;
 
 /// The time limit for a node to apply a commit, before the allowance for its size. A small commit takes milliseconds.
@@ -41,8 +41,12 @@ pub(super) async fn await_applied_on_both_nodes(
             return None;
         }
         let timeout = apply_timeout(&ctx.view.cluster.control.state()).min(left);
-        let request = Request::Applied(revision);
-        ctx.peer.call::<bool>(request, timeout).await.ok()
+
+        ctx.view
+            .peer
+            .call(peer_calls::APPLIED, revision, timeout)
+            .await
+            .ok()
     };
     let (in_force, peer_in_force) = tokio::join!(here, on_peer);
     CommitConfigReply {

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use ::ha::NotReadyReason;
 use config::Valid;
+use context::format::{millis, refused};
 use ops::{ApiError, CommitParams};
+use plan::NotConfigured;
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
 use raft_state::{
     CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState,
 };
+use review::child::ReviewRequest;
+use review::{ConfigReview, lease_conflicts, problem_lines};
 use tracing::Instrument as _;
 use types::{Instant, Revision};
 
@@ -24,12 +28,7 @@ use crate::api::error::proposal_error_to_api_error;
 use crate::api::request::upgrade;
 use crate::configuration::cache::ValidatedConfig;
 use crate::configuration::{devices, restart, running};
-use crate::peer::rpc::Request;
-use crate::plan;
-use crate::plan::NotConfigured;
-use crate::process::format::{millis, refused};
-use crate::review::child::ReviewRequest;
-use crate::review::{ConfigReview, lease_conflicts, problem_lines};
+use crate::peer_calls;
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{config_replication_span, config_validation_span};
@@ -286,10 +285,15 @@ async fn validate_on_peer(
     let Some(peer) = ctx.view.identity.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
-    let request = Request::ValidateConfig(proposal.config_text.clone());
+    let request = proposal.config_text.clone();
     let timeout = PEER_VALIDATION_TIMEOUT + extra_time_for_config_size(&proposal.config_text);
-    match ctx.peer.call(request, timeout).await {
-        Ok(None::<String>) => Ok(None),
+    match ctx
+        .view
+        .peer
+        .call(peer_calls::VALIDATE_CONFIG, request, timeout)
+        .await
+    {
+        Ok(None) => Ok(None),
         Ok(Some(objection)) => Err(refused(&format!(
             "node {} rejects the configuration: {objection}. Use validate-local to skip its check",
             peer.name

@@ -1,5 +1,6 @@
 //! Confirms a commit that would otherwise roll back, and keeps other requests from doing so.
 
+use context::format::refused;
 use ops::ApiError;
 use proto::ops::ConfirmConfigReply;
 use raft_state::ConfirmationState::{Confirmed, Expired, Pending};
@@ -10,7 +11,6 @@ use types::access::Caller;
 use super::applied::await_revision;
 use crate::api::Api;
 use crate::api::error::proposal_error_to_api_error;
-use crate::process::format::refused;
 use crate::status::quorum::quorum_error;
 
 /// Confirms the revision `named`, or without one the newest if the caller can mean no other.
@@ -125,8 +125,9 @@ pub(super) fn is_same_user(one: &str, other: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use raft_state::CommitAnnotation;
+
+    use super::*;
 
     fn commit_with_timer(state: &mut ControlState, author: &str) {
         state.apply(&ControlCommand::AnnotateCommit(CommitAnnotation {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::edit::{Change, diff};
 use config::{Candidate, Valid};
+use context::format::refused;
 use ops::ApiError;
 use proto::ops::{CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion};
 use raft_state::ConfirmationState::{Confirmed, Expired, Pending};
@@ -11,7 +12,6 @@ use raft_state::{CommitAnnotation, ConfigRecord, ControlState};
 use types::Revision;
 
 use crate::configuration::cache::ConfigCache;
-use crate::process::format::refused;
 use crate::status::NodeView;
 
 pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {

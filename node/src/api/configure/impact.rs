@@ -152,7 +152,7 @@ fn describe_affected_sessions(
     both: [&Valid; 2],
     routers: [&Router; 2],
 ) -> Vec<String> {
-    let shares = ctx.monitoring.traffic.cloned();
+    let shares = ctx.features.traffic.get();
     let all = shares.total.sessions;
     let sentence = |family, label: &str, names: BTreeSet<String>| {
         let stats = shares.stats_of_metric_family(family);

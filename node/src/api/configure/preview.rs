@@ -8,17 +8,17 @@ use std::sync::Arc;
 use config::edit::{MergeSide, diff, merge};
 use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
 use config::{Candidate, Problem, Problems};
+use context::format::refused;
 use ops::ApiError;
 use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
 use raft_state::{ConfigRecord, ControlState};
+use review::child::ReviewRequest;
+use review::lease_conflicts;
 use types::Revision;
 
 use super::history::{history_record, parse_config_record};
 use super::proposal::{apply_edits, config_change_rows, conflict_rows, credential_change_rows};
 use super::queue::QUERIES;
-use crate::process::format::refused;
-use crate::review::child::ReviewRequest;
-use crate::review::lease_conflicts;
 use crate::status::NodeView;
 
 /// A preview before its review.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use config::Candidate;
 use config::edit::{Change, Conflict, Edit, MergeSide, credential_changes, diff, merge, roll_back};
 use config::secrets::{SECRET_MASK, mask_secrets, unmask_secrets};
+use context::format::{millis, refused};
 use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
 use raft_state::{Checksum, ConfirmationState, ControlState};
@@ -17,7 +18,6 @@ use super::confirmation::{
 use super::history::{check_comment, config_change_row, history_record, parse_config_record};
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::rollback::rollback_text;
-use crate::process::format::{millis, refused};
 
 /// Maximum number of changes or conflicts in a reply, and of edits in a request.
 const MAX_LISTED_CHANGES: usize = 1_000;

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use ops::ApiError;
+use review::ConfigReview;
+use review::child::ReviewRequest;
 use tokio::sync::{Mutex, MutexGuard};
-
-use crate::review::ConfigReview;
-use crate::review::child::ReviewRequest;
 
 /// Commits have a queue of their own, so that no reader can delay them.
 pub(crate) static COMMITS: Queue = Queue(Mutex::const_new(()));

@@ -31,7 +31,7 @@ pub(super) async fn resolve_destination(
 }
 
 async fn addresses_of(view: &NodeView, name: &str) -> Result<Vec<IpAddr>, String> {
-    let (valid, plan) = (view.valid_config(), view.dhcp.plan());
+    let (valid, plan) = (view.valid_config(), view.features.dhcp.service().plan());
     let (router, _) = view
         .identity
         .find_router_and_node(&valid)
@@ -47,7 +47,7 @@ async fn addresses_of(view: &NodeView, name: &str) -> Result<Vec<IpAddr>, String
         }
     }
     if addresses.is_empty() {
-        let leases = view.dhcp.granted_leases().await;
+        let leases = view.features.dhcp.service().granted_leases().await;
         addresses.extend(dhcp::client_address(&plan, &leases, name).map(IpAddr::from));
     }
     let servers = match router.dns.longest_matching_domain(name) {
@@ -59,5 +59,8 @@ async fn addresses_of(view: &NodeView, name: &str) -> Result<Vec<IpAddr>, String
     if !view.roles.is_active() {
         return Err("only the active node asks resolvers; select it with --node".to_owned());
     }
-    view.address_sets.look_up(name.to_owned(), servers).await
+    view.features
+        .address_sets
+        .look_up(name.to_owned(), servers)
+        .await
 }

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use context::format::refused;
 use forwarding::{EchoInjectionPoint, EchoOutcome, EchoPath, PingHandle};
 use futures::future::try_join_all;
 use ops::ApiError;
@@ -16,7 +17,6 @@ use wire::icmp::ReceivedErrorKind;
 
 use super::arguments::{find_interface, number_in_range, parse_in_family_of};
 use super::host_name::resolve_destination;
-use crate::process::format::refused;
 use crate::status::NodeView;
 
 /// The maximum time from the first echo request of a ping to the last, so that the call ends within the API's time

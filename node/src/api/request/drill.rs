@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ::ha::verdict::Check;
 use ::vrrp::{GroupStatus, MAX_SIMULATED_FAILURE_ADVERT_INTERVALS};
+use context::format::{micros, millis};
+use context::roles::switchover::GroupRole;
 use ops::{ApiError, CallContext, DrillKind, FailoverDrillParams, Handler};
 use proto::ops::{DrillReply, DrillRequest};
 use tokio::sync::oneshot;
@@ -13,9 +15,7 @@ use super::switchover::{
     check_no_immediate_failback, group_names, lock_role_change, plan_switchover, selected_groups,
 };
 use crate::api::Api;
-use crate::process::format::{micros, millis};
 use crate::redundancy::drill::{self, DrillScenario};
-use crate::roles::switchover::GroupRole;
 use crate::status::NodeView;
 use crate::status::ha::await_current_health;
 use crate::status::redundancy::group_interfaces;

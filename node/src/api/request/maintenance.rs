@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use context::roles::switchover::{SwitchoverError, switchover_target};
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{MaintenanceReply, MaintenanceRequest};
 use raft_state::{ControlCommand, MaintenanceWindow, MaintenanceWindows};
@@ -11,7 +12,6 @@ use types::{Instant, SwitchoverReason};
 use super::switchover::{SwitchoverPlan, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
 use crate::api::error::{needs_force_error, proposal_error_to_api_error};
-use crate::roles::switchover::{SwitchoverError, switchover_target};
 use crate::status::NodeView;
 
 const MAINTENANCE_APPLY_TIMEOUT: Duration = Duration::from_secs(1);

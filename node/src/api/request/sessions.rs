@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use context::format::data_plane_stopped_error;
 use ops::{ApiError, CallContext, Handler, SessionFilter};
 use proto::ops::{DeleteSessionsReply, DeleteSessionsRequest};
 use types::SessionId;
 
 use crate::api::Api;
 use crate::api::error::needs_force_error;
-use crate::peer::rpc::Request;
-use crate::process::format::data_plane_stopped_error;
+use crate::peer_calls;
 use crate::status::NodeView;
 
 const MAX_SESSIONS_PER_REQUEST: usize = 8_192;
@@ -90,9 +90,14 @@ async fn delete_on_peer(
         return left;
     }
     for batch in sessions.chunks(MAX_SESSIONS_PER_REQUEST) {
-        let request = Request::DeleteSessions(batch.to_vec());
-        match ctx.peer.call(request, DELETE_TIMEOUT).await {
-            Ok::<(u64, Vec<SessionId>), _>((deleted, replicas)) => {
+        let request = batch.to_vec();
+        match ctx
+            .view
+            .peer
+            .call(peer_calls::DELETE_SESSIONS, request, DELETE_TIMEOUT)
+            .await
+        {
+            Ok((deleted, replicas)) => {
                 reply.deleted += deleted;
                 left.extend(replicas);
             }

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use ::ha::verdict::{Check, CheckFailure};
 use ::vrrp::GroupStatus;
+use context::format::micros;
+use context::roles::switchover::{
+    GroupRole, SWITCHOVER_TIMEOUT, SwitchoverError, SwitchoverOutcome, failover_target,
+    makes_switchover_unsafe,
+};
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{FailedCheck, SwitchoverReply, SwitchoverRequest};
 use tokio::sync::OwnedMutexGuard;
@@ -12,12 +17,7 @@ use types::{Instant, NodeId, PeerState, SwitchoverReason};
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
 use crate::api::error::needs_force_error;
-use crate::process::format::micros;
 use crate::redundancy::placement::{local_priority, peer_priority};
-use crate::roles::switchover::{
-    GroupRole, SWITCHOVER_TIMEOUT, SwitchoverError, SwitchoverOutcome, failover_target,
-    makes_switchover_unsafe,
-};
 use crate::status::NodeView;
 use crate::status::ha::{await_current_health, failed_check_row};
 

@@ -1,13 +1,13 @@
 //! `tandem cluster upgrade …`, and the version check of a commit.
 
 use config::Candidate;
+use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{FinalizeUpgradeRequest, ShowUpgradeRequest, UpgradeMember, UpgradeReply};
 use raft::{ControlGroupHandle, FinalizeError, MemberBuild, UpgradeStatus};
 
 use crate::api::Api;
 use crate::api::error::proposal_error_to_api_error;
-use crate::process::format::refused;
 use crate::status::{NodeView, Query};
 
 impl Query for ShowUpgradeRequest {

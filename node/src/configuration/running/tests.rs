@@ -1,6 +1,6 @@
 //! Tests the choice of the running and the initial configuration.
 
-use raft_state::{ForcedQuorum, ForcedQuorumReason, Incarnation};
+use raft_state::{ClusterGeneration, ForcedQuorum, ForcedQuorumReason, Incarnation};
 use types::NodeId;
 
 use super::*;

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use context::format;
+use context::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, SwitchoverOutcome};
 use types::{Giid, Instant, SwitchoverReason};
 use vrrp::{Handover, MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, TransitionCause};
 
 use super::{DrillError, PEER_ROLE_DETECTION_DELAY};
-use crate::process::format;
-use crate::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, SwitchoverOutcome};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum DrillScenario {

@@ -6,14 +6,14 @@ use config::valid::{
     Authority, ForwardingMethod, NatAction, NatRule, Node, Router, SourceNatMode, SourcePortMode,
 };
 use ops::ApiError;
+use plan::network_interfaces;
+use plan::service_routes::ServiceResolver;
 use proto::ops::{FirewallEntry, NatEntry, NatReply, ShowNatRequest};
 use types::Name;
 
 use super::{
     condition_text, join_conditions, join_with_omitted_count, transport_text, with_conditions,
 };
-use crate::plan::service_routes::ServiceResolver;
-use crate::plan::{self, network_interfaces};
 use crate::status::{NodeView, Query};
 
 impl Query for ShowNatRequest {

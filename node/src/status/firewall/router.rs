@@ -8,7 +8,6 @@ use super::{
     action_text, condition_text, join_conditions, join_with_omitted_count,
     row_matching_any_traffic, source_text, transport_text,
 };
-use crate::plan;
 
 /// The name, source and transport of each kind of traffic that is exempt from firewall rules.
 const TRAFFIC_EXEMPT_FROM_RULES: [(&str, &str, &str); 7] = [

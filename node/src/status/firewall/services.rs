@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use config::valid::{Authority, Node, Router, Service};
 use forwarding::stats::hits::PolicyHits;
 use ipnet::IpNet;
+use plan::service_routes::ServiceResolver;
 use proto::ops::FirewallEntry;
 use session::Policy;
 use session::policy::ServiceRouting;
@@ -14,8 +15,6 @@ use super::{
     MAX_VALUES_PER_CONDITION_OR_SET, action_text, join_with_omitted_count,
     row_matching_any_traffic, source_text, transport_text,
 };
-use crate::plan;
-use crate::plan::service_routes::ServiceResolver;
 
 /// The prefixes and transports of one service that are adjacent in the data plane's match order.
 pub(super) struct ServiceMatch<'a> {

@@ -5,16 +5,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use context::format::count_to_f64;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
-
 use telemetry::{Measurement, kinds};
 use tokio::task::JoinSet;
 use types::Instant;
 
 use super::ports::DeviceTrafficSampler;
 use super::sensors;
-use crate::process::format::count_to_f64;
 use crate::process::threads::{PROC_CPU_TICKS_PER_SECOND, numbers_after_label};
 use crate::status::NodeView;
 use crate::status::ha::answer_ha;

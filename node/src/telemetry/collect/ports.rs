@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use context::format::count_to_f64;
 use forwarding::{InterfaceStatus, Traffic};
 use telemetry::{Measurement, kinds};
 use types::Instant;
@@ -10,7 +11,6 @@ use types::Instant;
 use super::INTERFACE_KEY;
 use super::machine::read_or_empty;
 use super::sensors::hw_status_measures;
-use crate::process::format::count_to_f64;
 use crate::process::threads::numbers_after_label;
 
 /// Each device's received and sent byte counters at the last poll, and the time of that poll.

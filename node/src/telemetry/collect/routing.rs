@@ -1,13 +1,13 @@
 //! Metrics of routing protocols and peer paths.
 
+use context::format::count_to_f64;
+use features::routing::answer_routing;
 use forwarding::{PathCounter, PathSnapshot};
 use proto::ops::{BgpNeighbor, OspfNeighbor};
 use telemetry::{Measurement, kinds};
 
 use super::INTERFACE_KEY;
-use crate::process::format::count_to_f64;
 use crate::status::NodeView;
-use crate::status::routing::answer_routing;
 
 /// The BGP states of RFC 4271 §8.2.2.
 #[rustfmt::skip]
@@ -18,7 +18,7 @@ const OSPF_STATES: &[&str] = &["down", "attempt", "init", "2_way", "exstart", "e
 
 pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (updates, restarts) = {
-        let view = ctx.routing.get();
+        let view = ctx.features.routing.get();
         let restarts = view.frr_stack.iter().flat_map(|stack| {
             stack.protocols.iter().filter(|(origin, protocol)| {
                 let has_stale = stack.stale_routes.count_by_origin(**origin) > 0;
@@ -34,7 +34,7 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
         kinds::GRACEFUL_RESTART_TIME.measurement(&[], updates.graceful_restart_durations),
         kinds::GRACEFUL_RESTARTS.measurement(&[], restarts),
     ];
-    let routing = answer_routing(ctx);
+    let routing = answer_routing(&ctx.features.routing);
     all.extend(routing.bgp_neighbors.iter().flat_map(bgp_measures));
     all.extend(routing.ospf_neighbors.iter().flat_map(ospf_measures));
     let peers = ctx.data_plane.status().svr_peers();
@@ -45,7 +45,7 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
 /// BFD and latency metrics of one peer path, with the same labels as in the metric registry.
 fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measurement> {
     let (plan, counters) = (&snapshot.plan, &snapshot.counters);
-    let name = crate::status::peers::path_name(snapshot);
+    let name = features::peering::path_name(snapshot);
     let path = &[("peer", plan.peer.as_str()), ("path", &name)];
     let hellos = [PathCounter::ReceivedHello, PathCounter::SentHello].map(|it| counters.get(it));
     let mut all = kinds::BFD_PACKETS.rx_tx_measurements(path, hellos);

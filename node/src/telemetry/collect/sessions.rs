@@ -1,11 +1,11 @@
 //! Metrics of threads and sessions.
 
+use context::format::count_to_f64;
 use forwarding::stats::sessions::{Ending, Modification, SessionStats, Transport};
 use telemetry::{Measurement, kinds};
 use types::DurationHistogram;
 
 use super::ERROR_TYPE_KEY;
-use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 use crate::status::threads::SSR_PROCESS_NAME_LABEL;
 
@@ -56,7 +56,7 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
     all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR_TYPE_KEY, errors));
     let lost = lost_session_records_by_cause(ctx);
     all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(&[], ERROR_TYPE_KEY, lost));
-    let active = ctx.monitoring.traffic.get().sessions_by_transport;
+    let active = ctx.features.traffic.get().sessions_by_transport;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
         let by = [(TRANSPORT_KEY, transport.as_str())];
         let [opened, refused] =

@@ -1,0 +1,150 @@
+//! Implements the DHCP actor's access to the running configuration and the data plane.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use ::dhcp::{Input, Network, Plan};
+use context::NodeContext;
+use forwarding::Subscription;
+use forwarding::io::port::Offload;
+use nix::net::if_::if_nametoindex;
+use runtime::watch;
+use types::{DropReason, Giid, MacAddr};
+use wire::arp::HostAddresses;
+
+use super::arp::ArpSocket;
+use super::resolver_order::sort_leased_resolvers;
+use crate::routing::RoutingSnapshot;
+
+pub(super) struct DhcpDataPlane {
+    pub(super) node: NodeContext,
+    pub(super) role_changes: watch::Receiver<()>,
+    pub(super) routing: watch::Receiver<RoutingSnapshot>,
+    pub(super) server_frames: Subscription,
+    /// The punted frames for DHCP clients. They have their own queue, so that a flood of requests cannot displace them.
+    pub(super) client_frames: Subscription,
+    /// The socket for replies to ARP probes, which is opened at the first probe.
+    pub(super) server_arp_socket: Option<ArpSocket>,
+    /// The socket for ARP replies, which is open only while a client probes an address.
+    pub(super) client_arp_socket: Option<ArpSocket>,
+}
+
+impl Network for DhcpDataPlane {
+    async fn next_input(&mut self) -> Input {
+        // Cancel safe: a frame is taken only when its branch wins.
+        tokio::select! {
+            punted = self.server_frames.next() => Input::Frame(punted.interface, punted.frame),
+            punted = self.client_frames.next() => Input::Frame(punted.interface, punted.frame),
+            Ok(()) = self.node.running_config.changed() => Input::ConfigChanged,
+            Ok(()) = self.role_changes.changed() => Input::InterfacesChanged,
+        }
+    }
+
+    fn try_next_request(&mut self) -> Option<(Giid, Vec<u8>)> {
+        let punted = self.server_frames.try_next()?;
+        Some((punted.interface, punted.frame))
+    }
+
+    fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
+        let running = self.node.running_config.get();
+        let located = self.node.identity.find_router_and_node(&running.valid);
+        let topology = self.node.data_plane.punt().topology();
+        let plan = located.map(|(router, node)| {
+            let mut plan = Plan::new(router, node, last_resolvers);
+            sort_leased_resolvers(&mut plan, node, &topology.plan);
+            for giid in plan.clients.keys() {
+                let rules = topology.plan.policy.nat().interface(*giid);
+                let conflicts = rules.map(|it| (*giid, it.dhcp_provider_conflicts.clone()));
+                plan.nat_address_conflicts.extend(conflicts);
+            }
+            plan
+        });
+        let plan = Arc::new(plan.unwrap_or_default());
+        set_dhcp_punt_filters(&self.server_frames, &self.client_frames, &plan);
+        plan
+    }
+
+    fn source_mac_if_active(&self, interface: Giid) -> Option<MacAddr> {
+        let punt = self.node.data_plane.punt();
+        let topology = punt.topology();
+        let found = topology.by_giid(interface)?;
+        let mac = found.plan.virtual_mac_v4.unwrap_or(found.mac);
+        punt.is_active(interface).then_some(mac)
+    }
+
+    fn has_link(&self, interface: Giid) -> bool {
+        self.node.has_link(interface)
+    }
+
+    fn send(&self, interface: Giid, frame: &[u8]) {
+        self.node.data_plane.punt().send_frame(interface, frame);
+    }
+
+    fn send_via_routing_table(&self, frame: &[u8]) {
+        self.node
+            .data_plane
+            .punt()
+            .route_and_send(frame, Offload::None);
+    }
+
+    fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr) {
+        if self.server_arp_socket.is_none() {
+            match ArpSocket::open() {
+                Ok(socket) => self.server_arp_socket = Some(socket),
+                Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
+            }
+        }
+        if let Some(found) = self.node.data_plane.punt().topology().by_giid(interface) {
+            // A probe has no sender address, so it changes no ARP cache (RFC 5227 §2.1.1).
+            let sender = HostAddresses {
+                mac: found.mac,
+                ip: Ipv4Addr::UNSPECIFIED,
+            };
+            let mut frame = Vec::new();
+            wire::build::arp_request(&mut frame, sender, address);
+            self.send(interface, &frame);
+        }
+    }
+
+    fn take_arp_reply_senders(&self, plan: &Plan) -> Vec<HostAddresses> {
+        let topology = self.node.data_plane.punt().topology();
+        let on_served_device = |(ifindex, sender): (u32, HostAddresses)| {
+            let mut servers = plan.servers.iter();
+            let (giid, _) = servers.find(|(_, it)| it.address.contains(&sender.ip))?;
+            let device = topology.by_giid(*giid)?.plan.device.as_str();
+            (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
+        };
+        let replies = self
+            .server_arp_socket
+            .iter()
+            .flat_map(ArpSocket::read_replies);
+        replies.filter_map(on_served_device).collect()
+    }
+
+    fn count_drop(&self, reason: DropReason) {
+        self.node.data_plane.punt().count_drop(reason);
+    }
+}
+
+fn set_dhcp_punt_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {
+    let plan = Arc::clone(current);
+    server.set_filter(move |packet| {
+        let (giid, ip) = (packet.interface.giid, packet.ip);
+        let is_request = packet.is_node_active_on_ingress
+            && (plan.servers.contains_key(&giid) || plan.relays.contains_key(&giid));
+        let is_reply = || {
+            plan.relays
+                .values()
+                .any(|it| it.address == ip.dst && it.servers.iter().any(|server| *server == ip.src))
+        };
+        (packet.is_local && (is_request || is_reply())).into()
+    });
+    let plan = Arc::clone(current);
+    client.set_filter(move |packet| {
+        let is_unbound = || packet.interface.addresses.iter().all(|it| it.ip.is_ipv6());
+        (packet.is_node_active_on_ingress
+            && plan.clients.contains_key(&packet.interface.giid)
+            && (packet.is_local || is_unbound()))
+        .into()
+    });
+}

@@ -1,0 +1,68 @@
+//! The features of a node. Each is one module, which the node reaches only through this file and [`Feature`].
+//!
+//! A feature's root file has its handle, its `start` and the snapshots that others may read. Its folder uses these names:
+//!
+//! | File | Contents |
+//! | --- | --- |
+//! | `plan.rs` | Compiles what the actor needs from the configuration |
+//! | `actor.rs` | Owns the state, and publishes snapshots |
+//! | `replication.rs` | Keeps the other node's copy current |
+//! | `status.rs` | Answers `show` commands, and lists states for events |
+//! | `requests.rs` | Handles the API calls that change something |
+//! | `faults.rs` | Finds faults and alarm conditions |
+//! | `metrics.rs` | Reads metric values |
+
+#![expect(missing_docs, reason = "only the node uses these items")]
+
+pub mod address_sets;
+pub mod dhcp;
+pub mod local_services;
+pub mod logouts;
+pub mod multicast;
+pub mod peering;
+mod registry;
+pub mod routing;
+pub mod session_records;
+pub mod sessions;
+pub mod traffic;
+pub mod tunnels;
+pub mod uplinks;
+
+use context::{Feature, Setup};
+use runtime::watch;
+
+/// What features need from the node besides its [`context::NodeContext`].
+pub struct Inputs {
+    pub data_plane_events: runtime::Mailbox<forwarding::Event>,
+    pub first_forward_times: sessions::FirstForwardTimeSenders,
+    /// Loaded before the data plane starts, like `tunnel_networks`, so that its policy is complete from the first packet.
+    pub address_sets: address_sets::AddressSets,
+    pub tunnel_networks: routing::StoredTunnelNetworks,
+    /// Signals each change of a Linux device.
+    pub links: watch::Receiver<()>,
+    pub exporter: telemetry::Exporter,
+}
+
+// The features start in this order, so each can be given the snapshots of those above it.
+registry::features! {
+    |setup, inputs| $
+    sessions: sessions::Sessions = start(inputs.data_plane_events, inputs.first_forward_times);
+    tunnels: tunnels::Tunnels = start() answers [ShowTunnelsRequest];
+    routing: routing::Routing = start(inputs.tunnel_networks, inputs.links, tunnels.watch_down_tunnels()) answers [
+        ShowRoutingRequest, ShowFibRequest, ShowRibRequest, ShowServicePathsRequest, RestartRoutingRequest, ClearBgpRequest,
+        ClearTunnelRoutesRequest
+    ];
+    dhcp: dhcp::Dhcp = start(routing.watch()) answers [
+        ShowDhcpRequest, RenewDhcpLeaseRequest, ReleaseDhcpLeaseRequest, ClearDhcpLeasesRequest
+    ];
+    traffic: traffic::Traffic = start(dhcp.service().clone()) answers [ShowClientsRequest];
+    uplinks: uplinks::Uplinks = start(routing.watch(), dhcp.service().clone(), traffic.watch()) answers [
+        ShowUplinksRequest, ReconnectUplinkRequest
+    ];
+    local_services: local_services::LocalServices = start(routing.watch(), uplinks.watch_prefix_lifetimes());
+    address_sets: address_sets::AddressSets = start(inputs.address_sets, dhcp.service().watch_dhcp_learned_resolvers());
+    multicast: multicast::Multicast = start(routing.watch()) answers [ShowMulticastRequest];
+    peering: peering::Peering = start() answers [ShowPeersRequest];
+    session_records: session_records::SessionRecords = start(inputs.exporter);
+    logouts: logouts::SharedLogouts = start();
+}

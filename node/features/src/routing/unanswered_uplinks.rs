@@ -1,0 +1,153 @@
+//! Passes the data plane's samples of sessions to [`ha::uplink`], and applies its verdicts and trials.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use config::valid::Node;
+use forwarding::{NextHopLiveness, UplinkTrial};
+use ha::uplink::{Condition, Sample, State, Trial, UplinkJudge};
+use plan::interfaces_without_tunnels;
+use plan::routes::ConfiguredRouting;
+use session::table::{ObservedUplinks, UplinkSample, destination_of};
+use types::digest::splitmix64;
+use types::{Giid, Hop, Instant};
+
+use super::RoutingContext;
+use super::next_hops::with_recomputed_static_routes;
+use super::peer_failures::gateway_id;
+
+#[derive(Default)]
+pub(super) struct UnansweredUplinks {
+    observed: ObservedUplinks,
+    /// The next hops that configured probes judge instead.
+    probed: BTreeSet<Hop>,
+    judge: UplinkJudge,
+}
+
+impl UnansweredUplinks {
+    /// Selects the uplinks among the configured `hops`. Each comes with whether it is that of a default route.
+    pub(super) fn configure(
+        &mut self,
+        node: &Node,
+        hops: impl Iterator<Item = (Hop, bool)>,
+        probed: BTreeSet<Hop>,
+    ) {
+        let interfaces = interfaces_without_tunnels(node).map(|it| (it.giid, it));
+        let interfaces: BTreeMap<_, _> = interfaces.collect();
+        let uplinks = hops.filter_map(|(hop, is_default)| {
+            let interface = interfaces.get(&hop.interface)?;
+            let is_uplink = is_default || interface.source_nat || interface.ipv6_client.is_some();
+            (is_uplink && !hop.is_awaiting_route()).then(|| (hop, interface.subnets().collect()))
+        });
+        (self.observed, self.probed) = (uplinks.collect(), probed);
+    }
+
+    /// Judges the uplinks, and adds the result to `next`, which has the state of links and gateways.
+    pub(super) fn update(
+        &mut self,
+        ctx: &RoutingContext,
+        (standby, peer_failure_ids): (&BTreeSet<Giid>, &BTreeSet<u64>),
+        next: &mut NextHopLiveness,
+    ) {
+        let routes = ctx.data_plane.routes();
+        let mut samples = Vec::from(routes.take_uplink_samples());
+        samples.sort_by_key(|it| it.at);
+        for sample in samples {
+            self.judge.observe(judged_sample(&sample));
+        }
+        let responsive = routes.responsive_gateways();
+        let condition = |hop: Hop| {
+            if self.probed.contains(&hop) || !next.is_live(hop) {
+                Condition::JudgedOtherwise
+            } else if standby.contains(&hop.interface) {
+                let mut states = [State::Left, State::Unanswered].into_iter();
+                let reported = states.find(|it| peer_failure_ids.contains(&failure_id(hop, *it)));
+                Condition::OnPeer(reported.unwrap_or_default())
+            } else if responsive.contains(&hop) {
+                Condition::Reachable
+            } else {
+                Condition::GatewaySilent
+            }
+        };
+        let conditions = self.observed.keys().map(|it| (*it, condition(*it)));
+        self.judge.update(&conditions.collect(), ctx.clock.now());
+        let left = self.judge.failures().filter(|(_, it)| *it == State::Left);
+        let left: BTreeSet<_> = left.map(|(hop, _)| hop).collect();
+        let has_alternative = |hop: &Hop| {
+            let mut others = self.others(*hop);
+            others.any(|it| next.is_live(it) && !left.contains(&it))
+        };
+        next.avoided_uplinks = left.iter().copied().filter(has_alternative).collect();
+        next.unanswered_uplinks = self.judge.failures().map(|(hop, _)| hop).collect();
+        next.observed_uplinks.clone_from(&self.observed);
+    }
+
+    /// Gives the data plane the trials that are due, as variants of the next-hop state `state`.
+    pub(super) fn publish_trials(
+        &self,
+        ctx: &RoutingContext,
+        (intent, state): (&ConfiguredRouting, &NextHopLiveness),
+        standby: &BTreeSet<Giid>,
+        now: Instant,
+    ) {
+        let compile = |Trial {
+                           hop,
+                           is_return,
+                           destinations,
+                       }| {
+            let mut variant = state.clone();
+            let avoided = &mut variant.avoided_uplinks;
+            if is_return {
+                avoided.remove(&hop);
+                avoided.extend(self.others(hop));
+            } else {
+                avoided.insert(hop);
+                // This node would not see an answer on its peer's uplink.
+                avoided.extend(
+                    self.others(hop)
+                        .filter(|it| standby.contains(&it.interface)),
+                );
+            }
+            let next_hops = Arc::new(with_recomputed_static_routes(intent, &variant));
+            UplinkTrial {
+                hop,
+                destinations,
+                next_hops,
+            }
+        };
+        let trials = self.judge.trials(now).into_iter().map(compile);
+        ctx.data_plane.routes().set_uplink_trials(trials.collect());
+    }
+
+    pub(super) fn is_undecided(&self, now: Instant) -> bool {
+        self.judge.is_undecided(now)
+    }
+
+    /// The IDs of the verdicts, for the status message to the peer.
+    pub(super) fn failure_ids(&self) -> impl Iterator<Item = u64> {
+        self.judge
+            .failures()
+            .map(|(hop, state)| failure_id(hop, state))
+    }
+
+    /// The other uplinks of the address family of `hop`.
+    fn others(&self, hop: Hop) -> impl Iterator<Item = Hop> {
+        let hops = self.observed.keys().copied();
+        hops.filter(move |it| *it != hop && it.neighbor.is_ipv4() == hop.neighbor.is_ipv4())
+    }
+}
+
+/// Both nodes must use the same formula, so it must not change.
+fn failure_id(hop: Hop, state: State) -> u64 {
+    splitmix64(gateway_id(hop) ^ u64::from(state == State::Left))
+}
+
+fn judged_sample(sample: &UplinkSample) -> Sample {
+    Sample {
+        hop: sample.hop,
+        host: sample.key.src.ip,
+        destination: destination_of(&sample.key),
+        evidence: sample.evidence,
+        at: sample.at,
+    }
+}
