@@ -1,23 +1,22 @@
 //! Builds the rows of `show stats`.
 
 use proto::ops::Stat;
+use types::stat::MetricName;
 
 use crate::format::count_to_f64;
 
-pub type MetricNameAndValue = (&'static str, Option<f64>);
-
 /// Builds one `Stat` with `labels` for each metric that has a value.
-pub fn labeled_stats(
+pub fn labeled_stats<M: MetricName>(
     labels: &[&str],
-    values: impl IntoIterator<Item = MetricNameAndValue>,
+    values: impl IntoIterator<Item = (M, Option<f64>)>,
 ) -> Vec<Stat> {
-    let known = |(metric, value): MetricNameAndValue| Some(new_stat(metric, labels, value?));
+    let known = |(metric, value): (M, Option<f64>)| Some(new_stat(metric, labels, value?));
     values.into_iter().filter_map(known).collect()
 }
 
-pub fn new_stat(metric: &str, labels: &[&str], value: f64) -> Stat {
+pub fn new_stat(metric: impl MetricName, labels: &[&str], value: f64) -> Stat {
     Stat {
-        metric: metric.to_owned(),
+        metric: metric.info().display_name(),
         labels: labels.iter().map(ToString::to_string).collect(),
         value,
     }

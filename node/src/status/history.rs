@@ -10,6 +10,7 @@ use ops::ApiError;
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, ShowHaHistoryRequest, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 use runtime::watch;
+use types::stat::FailoverMetric;
 
 use super::{NodeView, Query};
 
@@ -36,11 +37,20 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
         let missing = last.as_ref().and_then(|it| it.lost);
         let missing = missing.map(|it| it.not_replicated + it.no_room + it.port_collision);
         let values = [
-            ("count", Some(timelines.get().takeover_count())),
-            ("detect-time", last.as_ref().map(|it| it.detected_us)),
-            ("duration", last.as_ref().map(|it| it.programmed_us)),
-            ("sessions-adopted", last.map(|it| it.sessions)),
-            ("sessions-lost", missing),
+            (
+                FailoverMetric::Count,
+                Some(timelines.get().takeover_count()),
+            ),
+            (
+                FailoverMetric::DetectTime,
+                last.as_ref().map(|it| it.detected_us),
+            ),
+            (
+                FailoverMetric::Duration,
+                last.as_ref().map(|it| it.programmed_us),
+            ),
+            (FailoverMetric::SessionsAdopted, last.map(|it| it.sessions)),
+            (FailoverMetric::SessionsLost, missing),
         ];
         let values = values.map(|(name, value)| (name, value.map(count_to_f64)));
         labeled_stats(&[role.name.as_str()], values)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use context::format::count_to_f64;
 use context::stats::new_stat;
 use proto::ops::Stat;
+use types::stat::HostLimitMetric;
 use types::{Host, LimitHits, Resource};
 
 use super::NodeView;
@@ -22,7 +23,11 @@ pub(crate) fn host_limit_stats(ctx: &NodeView) -> Vec<Stat> {
     let reports = per_host_limit_hits(ctx);
     let stat = |resource: &Resource| {
         let refused = reports.iter().map(|it| it.total_hits(*resource)).sum();
-        new_stat("refused", &[resource.as_str()], count_to_f64(refused))
+        new_stat(
+            HostLimitMetric::Refused,
+            &[resource.as_str()],
+            count_to_f64(refused),
+        )
     };
     Resource::ALL.iter().map(stat).collect()
 }

@@ -5,6 +5,7 @@ use context::format::{count_to_f64, micros};
 use context::stats::{bool_value, count_value, labeled_stats};
 use ops::ApiError;
 use proto::ops::{HaLinkDetail, HaLinksReply, ShowHaLinksRequest, Stat};
+use types::stat::HaLinkMetric;
 
 use super::{NodeView, Query};
 
@@ -29,14 +30,20 @@ pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
         let shown = link_detail_row(status, has_peer);
         let bytes = forwarding::device_rx_tx_bytes_by_address(status.local.ip());
         let figures = [
-            ("bytes", bytes.map(|[rx, tx]| count_to_f64(rx + tx))),
-            ("heard", count_value(shown.heard)),
-            ("loss", Some(shown.loss_percent)),
-            ("lost", count_value(shown.lost)),
-            ("rtt", shown.rtt_us.map(count_to_f64)),
-            ("sent", count_value(shown.sent)),
-            ("up", bool_value(shown.state == "up")),
-            ("up-transitions", count_value(status.up_transitions)),
+            (
+                HaLinkMetric::Bytes,
+                bytes.map(|[rx, tx]| count_to_f64(rx + tx)),
+            ),
+            (HaLinkMetric::Heard, count_value(shown.heard)),
+            (HaLinkMetric::Loss, Some(shown.loss_percent)),
+            (HaLinkMetric::Lost, count_value(shown.lost)),
+            (HaLinkMetric::Rtt, shown.rtt_us.map(count_to_f64)),
+            (HaLinkMetric::Sent, count_value(shown.sent)),
+            (HaLinkMetric::Up, bool_value(shown.state == "up")),
+            (
+                HaLinkMetric::UpTransitions,
+                count_value(status.up_transitions),
+            ),
         ];
         labeled_stats(&[&shown.name], figures)
     };

@@ -9,6 +9,7 @@ use forwarding::SessionTraffic;
 use ops::view::SessionCollector;
 use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, ShowSessionsRequest, Stat};
+use types::stat::SessionMetric;
 use types::{Direction, Giid};
 
 use super::{NodeView, Query};
@@ -70,28 +71,43 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
     let utilization = ctx.thread_stats.get().load.average_percent;
     let figures = [
-        ("bandwidth", Some(received.total + transmitted.total)),
-        ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
-        ("bandwidth-udp", Some(received.udp + transmitted.udp)),
         (
-            "fabric-packets-crossed",
+            SessionMetric::Bandwidth,
+            Some(received.total + transmitted.total),
+        ),
+        (
+            SessionMetric::BandwidthTcp,
+            Some(received.tcp + transmitted.tcp),
+        ),
+        (
+            SessionMetric::BandwidthUdp,
+            Some(received.udp + transmitted.udp),
+        ),
+        (
+            SessionMetric::FabricPacketsCrossed,
             count_value(counts.packets_relayed_to_peer_node),
         ),
         (
-            "fabric-sessions-taken",
+            SessionMetric::FabricSessionsTaken,
             count_value(counts.sessions_transferred_from_peer),
         ),
-        ("modify-queue-depth", count_value(revalidating)),
-        ("packets", Some(all.packets_per_s)),
-        ("session-arrival-rate", Some(arrivals)),
-        ("session-count", count_value(counts.sessions)),
-        ("session-departure-rate", Some(all.ended_per_s)),
+        (SessionMetric::ModifyQueueDepth, count_value(revalidating)),
+        (SessionMetric::Packets, Some(all.packets_per_s)),
+        (SessionMetric::SessionArrivalRate, Some(arrivals)),
+        (SessionMetric::SessionCount, count_value(counts.sessions)),
+        (SessionMetric::SessionDepartureRate, Some(all.ended_per_s)),
         (
-            "session-modified",
+            SessionMetric::SessionModified,
             count_value(counts.sessions_changed_by_reconfig),
         ),
-        ("session-processor-utilization", Some(utilization)),
-        ("source-nat-port-count", count_value(nat_ports.into())),
+        (
+            SessionMetric::SessionProcessorUtilization,
+            Some(utilization),
+        ),
+        (
+            SessionMetric::SourceNatPortCount,
+            count_value(nat_ports.into()),
+        ),
     ];
     labeled_stats(&[], figures)
 }

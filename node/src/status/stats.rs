@@ -11,7 +11,11 @@ use raft::{GroupStatus, RaftStats};
 use telemetry::Signal;
 use types::DropReason;
 use types::alarm::Severity;
-use types::stat::MetricFamily;
+use types::stat::{
+    AlarmMetric, AuditMetric, ConfigMetric, DropMetric, FailureImpactMetric, HaNodeMetric,
+    HostMetric, InterfaceMetric, MetricFamily, RaftMetric, ReplicationMetric, SessionSyncMetric,
+    StoreMetric, TableMetric, TelemetryMetric, VrrpMetric, WebSocketMetric,
+};
 
 use super::NodeView;
 use super::explain::predicted_failure_effects;
@@ -39,7 +43,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
         MetricFamily::Alarms => alarm_stats(ctx),
         MetricFamily::Audit => {
             let audited = ctx.monitoring.snapshot.get().audit_entry_count;
-            labeled_stats(&[], [("events produced", count_value(audited))])
+            labeled_stats(&[], [(AuditMetric::EventsProduced, count_value(audited))])
         }
         MetricFamily::Config => config_stats(ctx),
         MetricFamily::FailureImpact => stats_per_row(
@@ -90,10 +94,10 @@ fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
     let store = *ctx.monitoring.store_stats.get();
     let write_us = store.last_write_duration.as_secs_f64() * 1e6;
     let values = [
-        ("bytes", count_value(store.bytes)),
-        ("compaction-time", Some(write_us)),
-        ("dropped", count_value(store.dropped_values)),
-        ("series", count_value(store.series)),
+        (StoreMetric::Bytes, count_value(store.bytes)),
+        (StoreMetric::CompactionTime, Some(write_us)),
+        (StoreMetric::Dropped, count_value(store.dropped_values)),
+        (StoreMetric::Series, count_value(store.series)),
     ];
     labeled_stats(&[], values)
 }
@@ -103,7 +107,7 @@ fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
     let of = |(word, severity): &(&str, Severity)| {
         let keys = journal.alarms.keys();
         let active = keys.filter(|key| AlarmDefinition::for_kind(&key.kind).severity == *severity);
-        labeled_stats(&[word], [("active", size_value(active.count()))])
+        labeled_stats(&[word], [(AlarmMetric::Active, size_value(active.count()))])
     };
     Severity::KEYWORDS.iter().flat_map(of).collect()
 }
@@ -112,8 +116,8 @@ fn config_stats(ctx: &NodeView) -> Vec<Stat> {
     let committed = ctx.cluster.control.state().revision().0;
     let running = ctx.running_config.get().commit_record.revision.0;
     let values = [
-        ("committed-revision", count_value(committed)),
-        ("running-revision", count_value(running)),
+        (ConfigMetric::CommittedRevision, count_value(committed)),
+        (ConfigMetric::RunningRevision, count_value(running)),
     ];
     labeled_stats(&[], values)
 }
@@ -123,10 +127,10 @@ fn ha_pair_stats(ctx: &NodeView) -> Vec<Stat> {
     let report = &verdict.verdict_report;
     let is_protected = report.verdict == ha::verdict::Verdict::Protected;
     let values = [
-        ("active", bool_value(ctx.roles.is_active())),
-        ("failed-checks", size_value(report.failed.len())),
-        ("protected", bool_value(is_protected)),
-        ("ready", bool_value(verdict.assessment.ready)),
+        (HaNodeMetric::Active, bool_value(ctx.roles.is_active())),
+        (HaNodeMetric::FailedChecks, size_value(report.failed.len())),
+        (HaNodeMetric::Protected, bool_value(is_protected)),
+        (HaNodeMetric::Ready, bool_value(verdict.assessment.ready)),
     ];
     labeled_stats(&[], values)
 }
@@ -134,19 +138,31 @@ fn ha_pair_stats(ctx: &NodeView) -> Vec<Stat> {
 fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats) -> Vec<Stat> {
     let latency_us = raft_stats.average_proposal_latency.as_secs_f64() * 1e6;
     let values = [
-        ("append-failures", count_value(raft_stats.append_failures)),
-        ("applied-index", count_value(group.applied_index)),
-        ("commit-index", count_value(group.commit_index)),
-        ("last-index", count_value(group.last_log_index)),
-        ("leader", bool_value(group.leader == Some(ctx.identity.id))),
-        ("leader-changes", count_value(raft_stats.leader_changes)),
-        ("proposal-latency", Some(latency_us)),
-        ("proposals", count_value(raft_stats.completed_proposals)),
         (
-            "snapshot-bytes",
+            RaftMetric::AppendFailures,
+            count_value(raft_stats.append_failures),
+        ),
+        (RaftMetric::AppliedIndex, count_value(group.applied_index)),
+        (RaftMetric::CommitIndex, count_value(group.commit_index)),
+        (RaftMetric::LastIndex, count_value(group.last_log_index)),
+        (
+            RaftMetric::Leader,
+            bool_value(group.leader == Some(ctx.identity.id)),
+        ),
+        (
+            RaftMetric::LeaderChanges,
+            count_value(raft_stats.leader_changes),
+        ),
+        (RaftMetric::ProposalLatency, Some(latency_us)),
+        (
+            RaftMetric::Proposals,
+            count_value(raft_stats.completed_proposals),
+        ),
+        (
+            RaftMetric::SnapshotBytes,
             count_value(raft_stats.last_snapshot_bytes),
         ),
-        ("term", count_value(group.term)),
+        (RaftMetric::Term, count_value(group.term)),
     ];
     labeled_stats(&[&group.group.to_string()], values)
 }
@@ -163,12 +179,24 @@ fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
         .counters()
         .replicated_changes_received;
     let values = [
-        ("bulk-progress", Some(progress)),
-        ("bytes", count_value(state.stats().proposed_bytes)),
-        ("committed", count_value(installed)),
-        ("dropped", count_value(state.refused_change_count())),
-        ("lag", count_value(millis(ctx.health.get().replication_lag))),
-        ("pending", size_value(state.queued_change_count())),
+        (SessionSyncMetric::BulkProgress, Some(progress)),
+        (
+            SessionSyncMetric::Bytes,
+            count_value(state.stats().proposed_bytes),
+        ),
+        (SessionSyncMetric::Committed, count_value(installed)),
+        (
+            SessionSyncMetric::Dropped,
+            count_value(state.refused_change_count()),
+        ),
+        (
+            SessionSyncMetric::Lag,
+            count_value(millis(ctx.health.get().replication_lag)),
+        ),
+        (
+            SessionSyncMetric::Pending,
+            size_value(state.queued_change_count()),
+        ),
     ];
     labeled_stats(&[], values)
 }
@@ -177,9 +205,9 @@ fn replicator_stats(ctx: &NodeView) -> Vec<Stat> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
     for (name, stream) in ctx.peer_replicator.stream_statuses().iter() {
         let values = [
-            ("exchanges", count_value(stream.exchanges)),
-            ("failures", count_value(stream.failures)),
-            ("lag", count_value(millis(stream.lag(now)))),
+            (ReplicationMetric::Exchanges, count_value(stream.exchanges)),
+            (ReplicationMetric::Failures, count_value(stream.failures)),
+            (ReplicationMetric::Lag, count_value(millis(stream.lag(now)))),
         ];
         all.extend(labeled_stats(&[name], values));
     }
@@ -193,7 +221,11 @@ fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
     let of = |reason: &DropReason| {
         let found = drops.iter().find(|it| it.reason == *reason);
         let dropped = found.map_or(0, |it| it.count);
-        new_stat("dropped", &[&reason.to_string()], count_to_f64(dropped))
+        new_stat(
+            DropMetric::Dropped,
+            &[&reason.to_string()],
+            count_to_f64(dropped),
+        )
     };
     DropReason::ALL.iter().map(of).collect()
 }
@@ -203,19 +235,19 @@ fn host_stats(ctx: &NodeView) -> Vec<Stat> {
     let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
     let free = disk.map(|it| count_to_f64(it.free_bytes) / count_to_f64(it.total_bytes));
     let values = [
-        ("cpu usage", host.cpu_percent),
-        ("disk usage", free.map(|free| 100.0 * (1.0 - free))),
-        ("memory resident", host.resident_bytes),
-        ("memory usage", host.memory_percent),
+        (HostMetric::CpuUsage, host.cpu_percent),
+        (HostMetric::DiskUsage, free.map(|free| 100.0 * (1.0 - free))),
+        (HostMetric::MemoryResident, host.resident_bytes),
+        (HostMetric::MemoryUsage, host.memory_percent),
     ];
     labeled_stats(&[], values)
 }
 
 fn table_stats(table: &TableUsage) -> Vec<Stat> {
     let values = [
-        ("entries", count_value(table.used)),
-        ("limit", count_value(table.limit)),
-        ("usage", Some(table.used_percent())),
+        (TableMetric::Entries, count_value(table.used)),
+        (TableMetric::Limit, count_value(table.limit)),
+        (TableMetric::Usage, Some(table.used_percent())),
     ];
     labeled_stats(&[&table.name], values)
 }
@@ -227,51 +259,84 @@ fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
         .map(|(_, it)| it.superseded_updates)
         .sum();
     let values = [
-        ("cache-bytes", size_value(now.cached_bytes)),
-        ("conflated", count_value(conflated)),
-        ("connections", size_value(now.connections)),
-        ("messages", count_value(counters.sequenced_messages)),
-        ("recoveries here", count_value(counters.local_recoveries)),
+        (WebSocketMetric::CacheBytes, size_value(now.cached_bytes)),
+        (WebSocketMetric::Conflated, count_value(conflated)),
+        (WebSocketMetric::Connections, size_value(now.connections)),
         (
-            "recoveries moved",
+            WebSocketMetric::Messages,
+            count_value(counters.sequenced_messages),
+        ),
+        (
+            WebSocketMetric::RecoveriesHere,
+            count_value(counters.local_recoveries),
+        ),
+        (
+            WebSocketMetric::RecoveriesMoved,
             count_value(counters.recoveries_from_peer),
         ),
         (
-            "recoveries refused",
+            WebSocketMetric::RecoveriesRefused,
             count_value(counters.failed_recoveries),
         ),
-        ("sessions attached", size_value(now.attached_sessions)),
-        ("sessions copies", size_value(now.peer_session_replicas)),
-        ("sessions detached", size_value(now.detached_sessions)),
         (
-            "sessions unreplicated",
+            WebSocketMetric::SessionsAttached,
+            size_value(now.attached_sessions),
+        ),
+        (
+            WebSocketMetric::SessionsCopies,
+            size_value(now.peer_session_replicas),
+        ),
+        (
+            WebSocketMetric::SessionsDetached,
+            size_value(now.detached_sessions),
+        ),
+        (
+            WebSocketMetric::SessionsUnreplicated,
             size_value(now.unreplicated_sessions),
         ),
         (
-            "slow-disconnects",
+            WebSocketMetric::SlowDisconnects,
             count_value(counters.slow_client_disconnects),
         ),
-        ("subscriptions", size_value(now.subscriptions)),
+        (
+            WebSocketMetric::Subscriptions,
+            size_value(now.subscriptions),
+        ),
     ];
     labeled_stats(&[], values)
 }
 
 fn otlp_signal_stats(signal: Signal, counts: telemetry::ExportCounters) -> Vec<Stat> {
     let values = [
-        ("dropped", count_value(counts.dropped_items)),
-        ("exported", count_value(counts.exported_items)),
-        ("failures", count_value(counts.failed_requests)),
-        ("queue-bytes", size_value(counts.queue_bytes)),
-        ("rejected", count_value(counts.rejected_items)),
+        (TelemetryMetric::Dropped, count_value(counts.dropped_items)),
+        (
+            TelemetryMetric::Exported,
+            count_value(counts.exported_items),
+        ),
+        (
+            TelemetryMetric::Failures,
+            count_value(counts.failed_requests),
+        ),
+        (TelemetryMetric::QueueBytes, size_value(counts.queue_bytes)),
+        (
+            TelemetryMetric::Rejected,
+            count_value(counts.rejected_items),
+        ),
     ];
     labeled_stats(&[signal.as_str()], values)
 }
 
 fn predicted_failure_impact_stats(failure: &HaConsequence) -> Vec<Stat> {
     let values = [
-        ("survived", bool_value(failure.gap_ms.is_some())),
-        ("gap-ms", failure.gap_ms.map(count_to_f64)),
-        ("sessions-lost", failure.sessions_lost.map(count_to_f64)),
+        (
+            FailureImpactMetric::Survived,
+            bool_value(failure.gap_ms.is_some()),
+        ),
+        (FailureImpactMetric::GapMs, failure.gap_ms.map(count_to_f64)),
+        (
+            FailureImpactMetric::SessionsLost,
+            failure.sessions_lost.map(count_to_f64),
+        ),
     ];
     let name = match &failure.group {
         Some(group) => format!("{}/{group}", failure.name),
@@ -284,26 +349,47 @@ fn virtual_router_stats(router: &VirtualRouter) -> Vec<Stat> {
     let is_active = router.state.eq_ignore_ascii_case("active");
     let received = router.adverts_received;
     let values = [
-        ("active", bool_value(is_active)),
-        ("advertisements-received", count_value(received)),
-        ("advertisements-sent", count_value(router.adverts_sent)),
-        ("garp-sent", count_value(router.garps_sent)),
-        ("invalid", count_value(router.adverts_invalid)),
-        ("priority", count_value(router.priority_effective.into())),
-        ("priority-zero", count_value(router.resignations_received)),
-        ("transitions", count_value(router.transitions)),
+        (VrrpMetric::Active, bool_value(is_active)),
+        (VrrpMetric::AdvertisementsReceived, count_value(received)),
+        (
+            VrrpMetric::AdvertisementsSent,
+            count_value(router.adverts_sent),
+        ),
+        (VrrpMetric::GarpSent, count_value(router.garps_sent)),
+        (VrrpMetric::Invalid, count_value(router.adverts_invalid)),
+        (
+            VrrpMetric::Priority,
+            count_value(router.priority_effective.into()),
+        ),
+        (
+            VrrpMetric::PriorityZero,
+            count_value(router.resignations_received),
+        ),
+        (VrrpMetric::Transitions, count_value(router.transitions)),
     ];
     labeled_stats(&[&router.interface, &router.family], values)
 }
 
 fn interface_stats(interface: &Interface) -> Vec<Stat> {
     let values = [
-        ("received bytes", interface.rx_bytes.parse().ok()),
-        ("received dropped", count_value(interface.drops)),
-        ("received packets", count_value(interface.rx_packets)),
-        ("sent bytes", interface.tx_bytes.parse().ok()),
-        ("sent packets", count_value(interface.tx_packets)),
-        ("up", bool_value(interface.oper == "up")),
+        (
+            InterfaceMetric::ReceivedBytes,
+            interface.rx_bytes.parse().ok(),
+        ),
+        (
+            InterfaceMetric::ReceivedDropped,
+            count_value(interface.drops),
+        ),
+        (
+            InterfaceMetric::ReceivedPackets,
+            count_value(interface.rx_packets),
+        ),
+        (InterfaceMetric::SentBytes, interface.tx_bytes.parse().ok()),
+        (
+            InterfaceMetric::SentPackets,
+            count_value(interface.tx_packets),
+        ),
+        (InterfaceMetric::Up, bool_value(interface.oper == "up")),
     ];
     labeled_stats(&[&interface.name], values)
 }

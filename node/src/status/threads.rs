@@ -4,6 +4,7 @@ use context::format::{count_to_f64, millis};
 use context::stats::new_stat;
 use ops::ApiError;
 use proto::ops::{ActorStatus, Processor, ProcessorsReply, ShowProcessorsRequest, Stat};
+use types::stat::{InternalApplicationMetric, ThreadMetric};
 
 use super::{NodeView, Query};
 use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
@@ -73,18 +74,21 @@ pub(crate) fn first_packet_processing_stats(ctx: &NodeView) -> Vec<Stat> {
 fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
     let cpu = thread.cpu_percent;
     let values = [
-        ("cpu iowait", cpu.iowait),
-        ("cpu system-usage", cpu.system),
-        ("cpu usage", cpu.user_plus_system()),
-        ("cpu user-usage", cpu.user),
+        (ThreadMetric::CpuIowait, cpu.iowait),
+        (ThreadMetric::CpuSystemUsage, cpu.system),
+        (ThreadMetric::CpuUsage, cpu.user_plus_system()),
+        (ThreadMetric::CpuUserUsage, cpu.user),
     ];
     let values =
         values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value));
     let tasks = thread.queue_stats.map(|tasks| {
         let values = [
-            ("task errors", count_to_f64(tasks.totals.overload_drops)),
-            ("task execution-time", tasks.mean_processing_us),
-            ("task total", count_to_f64(tasks.totals.queued)),
+            (
+                ThreadMetric::TaskErrors,
+                count_to_f64(tasks.totals.overload_drops),
+            ),
+            (ThreadMetric::TaskExecutionTime, tasks.mean_processing_us),
+            (ThreadMetric::TaskTotal, count_to_f64(tasks.totals.queued)),
         ];
         let values =
             values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value));
@@ -96,9 +100,9 @@ fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
 
 fn queue_stats(name: &str, tasks: QueueStats) -> [Stat; 3] {
     let values = [
-        ("queue delay", tasks.mean_delay_us),
-        ("queue depth", tasks.mean_depth),
-        ("queue total", count_to_f64(tasks.totals.queued)),
+        (ThreadMetric::QueueDelay, tasks.mean_delay_us),
+        (ThreadMetric::QueueDepth, tasks.mean_depth),
+        (ThreadMetric::QueueTotal, count_to_f64(tasks.totals.queued)),
     ];
     values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value))
 }
@@ -133,26 +137,47 @@ fn first_packet_queue_counters(all: QueueStats) -> Vec<Stat> {
     let done = work.queued.saturating_sub(work.queue_timeout_drops);
     let values = [
         (
-            "per-traffic-class buffer-capacity-exceeded-packets",
+            InternalApplicationMetric::PerTrafficClassBufferCapacityExceededPackets,
             work.queue_full_drops,
         ),
-        ("per-traffic-class dequeue-aqm-drop-packets", 0),
         (
-            "per-traffic-class dequeue-max-latency-drop-packets",
+            InternalApplicationMetric::PerTrafficClassDequeueAqmDropPackets,
+            0,
+        ),
+        (
+            InternalApplicationMetric::PerTrafficClassDequeueMaxLatencyDropPackets,
             work.queue_timeout_drops,
         ),
-        ("per-traffic-class dequeue-success-packets", done),
         (
-            "per-traffic-class schedule-failure-packets",
+            InternalApplicationMetric::PerTrafficClassDequeueSuccessPackets,
+            done,
+        ),
+        (
+            InternalApplicationMetric::PerTrafficClassScheduleFailurePackets,
             work.queue_full_drops,
         ),
-        ("per-traffic-class schedule-success-packets", work.queued),
-        ("schedule-failure", work.queue_full_drops),
-        ("schedule-success", work.queued),
-        ("scheduler-reset", work.configs_applied),
-        ("sent-retry", work.resumed_after_neighbor_lookup),
-        ("sent-success", done),
-        ("sent-timeout", work.queue_timeout_drops),
+        (
+            InternalApplicationMetric::PerTrafficClassScheduleSuccessPackets,
+            work.queued,
+        ),
+        (
+            InternalApplicationMetric::ScheduleFailure,
+            work.queue_full_drops,
+        ),
+        (InternalApplicationMetric::ScheduleSuccess, work.queued),
+        (
+            InternalApplicationMetric::SchedulerReset,
+            work.configs_applied,
+        ),
+        (
+            InternalApplicationMetric::SentRetry,
+            work.resumed_after_neighbor_lookup,
+        ),
+        (InternalApplicationMetric::SentSuccess, done),
+        (
+            InternalApplicationMetric::SentTimeout,
+            work.queue_timeout_drops,
+        ),
     ];
     values
         .map(|(metric, count)| new_stat(metric, &[SERVICE_AREA_LABEL], count_to_f64(count)))

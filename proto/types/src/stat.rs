@@ -8,6 +8,7 @@
 //! Commands, profiles, the store and the manual read these tables. Unregistered metrics are neither shown nor
 //! stored.
 
+mod declare;
 mod dhcp_client;
 mod dhcp_server;
 mod dns;
@@ -17,183 +18,70 @@ mod system;
 mod tunnel;
 mod uplink;
 
-/// A group of metrics that are sampled together and have the same labels.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum MetricFamily {
-    /// Thread metrics: `process/thread`.
-    Threads,
-    /// Metrics of the queues to the session processors: `traffic-eng/internal-application`.
-    InternalApplication,
-    /// Session metrics of the node: `aggregate-session/node`.
-    Sessions,
-    /// Session metrics per service: `aggregate-session/by-service`.
-    ByService,
-    /// Session metrics per tenant: `aggregate-session/by-tenant`.
-    ByTenant,
-    /// Session metrics per service-route: `aggregate-session/by-service-route`.
-    ByServiceRoute,
-    /// Session metrics per device-interface: `aggregate-session/by-device-interface`.
-    ByDeviceInterface,
-    /// Session metrics per network-interface: `aggregate-session/by-network-interface`.
-    ByNetworkInterface,
-    /// SVR metadata metrics: `metadata`.
-    Metadata,
-    /// SVR session recovery metrics: `session-recovery`.
-    SessionRecovery,
-    /// Metrics per peer path: `bfd/by-peer-path`.
-    PeerPaths,
-    /// The predicted impact of a failover: `ha/what-if`.
-    FailureImpact,
-    /// High availability metrics of the node: `ha/node`.
-    HaNode,
-    /// Failover metrics: `ha/failover`.
-    Failovers,
-    /// Raft metrics: `ha/raft`.
-    Raft,
-    /// HA link metrics: `ha/link`.
-    HaLinks,
-    /// Metrics of the state that replicates outside Raft: `ha/replication`.
-    Replication,
-    /// Session replication metrics: `session-sync`.
-    SessionSync,
-    /// VRRP metrics: `vrrp`.
-    Vrrp,
-    /// Interface metrics: `interface`.
-    Interfaces,
-    /// Packet drop metrics: `packet-processing`.
-    Drops,
-    /// FIB metrics: `fib`.
-    Fib,
-    /// RIB metrics: `rib`.
-    Rib,
-    /// Route update metrics: `routing/route-updates`.
-    RouteUpdates,
-    /// Metrics of the DHCP servers and relay agents: `dhcp/server`.
-    DhcpServer,
-    /// DHCP client metrics: `dhcp-client`.
-    DhcpClient,
-    /// Uplink metrics: `uplink`.
-    Uplinks,
-    /// VPN metrics: `tunnel`.
-    Tunnels,
-    /// Data plane table metrics: `platform/table`.
-    Tables,
-    /// DNS forwarder metrics: `dns`.
-    Dns,
-    /// Refusals because of limits per host: `host-limit`.
-    HostLimits,
-    /// Metrics of the mDNS relay: `mdns`.
-    Mdns,
-    /// Metrics of the host machine: `system`.
-    Host,
-    /// Alarm metrics: `alarm`.
-    Alarms,
-    /// Audit metrics: `audit`.
-    Audit,
-    /// Configuration metrics: `config`.
-    Config,
-    /// Metrics of the metric store itself: `metrics-store`.
-    MetricStore,
-    /// WebSocket metrics: `websocket`.
-    WebSocket,
-    /// Telemetry export metrics: `telemetry`.
-    Telemetry,
+use declare::families;
+pub use dhcp_client::*;
+pub use dhcp_server::*;
+pub use dns::*;
+pub use forwarding::*;
+pub use redundancy::*;
+pub use system::*;
+pub use tunnel::*;
+pub use uplink::*;
+
+families! {
+    Threads: "process/thread", "Process Thread Metrics", ["process-name", "thread-name"], ThreadMetric;
+    InternalApplication: "traffic-eng/internal-application", "Internal Application Traffic Engineering Stats", ["internal-application"], InternalApplicationMetric;
+    Sessions: "aggregate-session/node", "Aggregate Session Stats", [], SessionMetric;
+    ByService: "aggregate-session/by-service", "Aggregate Session Stats by Service", ["service"], TrafficMetric;
+    ByTenant: "aggregate-session/by-tenant", "Aggregate Session Stats by Tenant", ["tenant"], TrafficMetric;
+    ByServiceRoute: "aggregate-session/by-service-route", "Aggregate Session Stats by Service Route", ["service-route"], TrafficMetric;
+    ByDeviceInterface: "aggregate-session/by-device-interface", "Aggregate Session Stats by Device Interface", ["device-interface"], TrafficMetric;
+    ByNetworkInterface: "aggregate-session/by-network-interface", "Aggregate Session Stats by Network Interface", ["network-interface"], TrafficMetric;
+    Metadata: "metadata", "Metadata Stats", ["peer"], MetadataMetric;
+    SessionRecovery: "session-recovery", "Session Recovery Stats", ["peer"], SessionRecoveryMetric;
+    PeerPaths: "bfd/by-peer-path", "Peer Path Stats", ["peer", "path"], PeerPathMetric;
+    FailureImpact: "ha/what-if", "Cost of a Failure", ["part", "name"], FailureImpactMetric;
+    HaNode: "ha/node", "High Availability Stats", [], HaNodeMetric;
+    Failovers: "ha/failover", "Failover Stats", ["redundancy-group"], FailoverMetric;
+    Raft: "ha/raft", "Consensus Stats", ["group"], RaftMetric;
+    HaLinks: "ha/link", "HA Link Stats", ["link"], HaLinkMetric;
+    Replication: "ha/replication", "Peer Replication Stats", ["stream"], ReplicationMetric;
+    SessionSync: "session-sync", "Session Replication Stats", [], SessionSyncMetric;
+    Vrrp: "vrrp", "VRRP Stats", ["interface", "family"], VrrpMetric;
+    Interfaces: "interface", "Interface Stats", ["interface"], InterfaceMetric;
+    Drops: "packet-processing", "Packet Processing Stats", ["reason"], DropMetric;
+    Fib: "fib", "FIB Stats", ["origin"], FibMetric;
+    Rib: "rib", "RIB Stats", ["origin"], RibMetric;
+    RouteUpdates: "routing/route-updates", "Route Update Stats", [], RouteUpdateMetric;
+    DhcpClient: "dhcp-client", "DHCP Client Stats", ["network-interface"], DhcpClientMetric;
+    DhcpServer: "dhcp/server", "DHCP Server Stats", ["network-interface"], DhcpServerMetric;
+    Uplinks: "uplink", "Uplink Stats", ["network-interface"], UplinkMetric;
+    Tunnels: "tunnel", "Tunnel Stats", ["tunnel"], TunnelMetric;
+    Tables: "platform/table", "Table Stats", ["table"], TableMetric;
+    HostLimits: "host-limit", "Host Limit Stats", ["resource"], HostLimitMetric;
+    Mdns: "mdns", "mDNS Relay Stats", [], MdnsMetric;
+    Dns: "dns", "DNS Forwarder Stats", [], DnsMetric;
+    Host: "system", "System Stats", [], HostMetric;
+    Alarms: "alarm", "Alarm Stats", ["severity"], AlarmMetric;
+    Audit: "audit", "Audit Stats", [], AuditMetric;
+    Config: "config", "Configuration Stats", [], ConfigMetric;
+    MetricStore: "metrics-store", "Metrics Store Stats", [], StoreMetric;
+    WebSocket: "websocket", "WebSocket Stats", [], WebSocketMetric;
+    Telemetry: "telemetry", "OpenTelemetry Export Stats", ["signal"], TelemetryMetric;
 }
 
 impl MetricFamily {
-    /// All metric families.
-    pub const ALL: [Self; 39] = [
-        Self::Threads,
-        Self::InternalApplication,
-        Self::Sessions,
-        Self::ByService,
-        Self::ByTenant,
-        Self::ByServiceRoute,
-        Self::ByDeviceInterface,
-        Self::ByNetworkInterface,
-        Self::Metadata,
-        Self::SessionRecovery,
-        Self::PeerPaths,
-        Self::FailureImpact,
-        Self::HaNode,
-        Self::Failovers,
-        Self::Raft,
-        Self::HaLinks,
-        Self::Replication,
-        Self::SessionSync,
-        Self::Vrrp,
-        Self::Interfaces,
-        Self::Drops,
-        Self::Fib,
-        Self::Rib,
-        Self::RouteUpdates,
-        Self::DhcpClient,
-        Self::DhcpServer,
-        Self::Uplinks,
-        Self::Tunnels,
-        Self::Tables,
-        Self::HostLimits,
-        Self::Mdns,
-        Self::Dns,
-        Self::Host,
-        Self::Alarms,
-        Self::Audit,
-        Self::Config,
-        Self::MetricStore,
-        Self::WebSocket,
-        Self::Telemetry,
-    ];
-
-    /// The family's path, title, labels and metrics.
-    pub const fn info(self) -> &'static MetricFamilyInfo {
-        match self {
-            Self::Threads => &forwarding::THREAD_METRICS,
-            Self::InternalApplication => &forwarding::SESSION_PROCESSOR_QUEUE_METRICS,
-            Self::Sessions => &forwarding::SESSION_METRICS,
-            Self::ByService => &forwarding::SESSION_METRICS_BY_SERVICE,
-            Self::ByTenant => &forwarding::SESSION_METRICS_BY_TENANT,
-            Self::ByServiceRoute => &forwarding::SESSION_METRICS_BY_SERVICE_ROUTE,
-            Self::ByDeviceInterface => &forwarding::SESSION_METRICS_BY_DEVICE_INTERFACE,
-            Self::ByNetworkInterface => &forwarding::SESSION_METRICS_BY_NETWORK_INTERFACE,
-            Self::Metadata => &forwarding::SVR_METADATA_METRICS,
-            Self::SessionRecovery => &forwarding::SESSION_RECOVERY_METRICS,
-            Self::PeerPaths => &forwarding::PEER_PATH_METRICS,
-            Self::FailureImpact => &redundancy::FAILURE_IMPACT_METRICS,
-            Self::HaNode => &redundancy::HA_NODE_METRICS,
-            Self::Failovers => &redundancy::FAILOVER_METRICS,
-            Self::Raft => &redundancy::RAFT_METRICS,
-            Self::HaLinks => &redundancy::HA_LINK_METRICS,
-            Self::Replication => &redundancy::PEER_REPLICATION_METRICS,
-            Self::SessionSync => &redundancy::SESSION_SYNC_METRICS,
-            Self::Vrrp => &redundancy::VRRP_METRICS,
-            Self::Interfaces => &forwarding::INTERFACE_METRICS,
-            Self::Drops => &forwarding::PACKET_DROP_METRICS,
-            Self::Fib => &forwarding::FIB_METRICS,
-            Self::Rib => &forwarding::RIB_METRICS,
-            Self::RouteUpdates => &forwarding::ROUTE_UPDATE_METRICS,
-            Self::DhcpClient => &dhcp_client::DHCP_CLIENT_METRICS,
-            Self::DhcpServer => &dhcp_server::DHCP_SERVER_METRICS,
-            Self::Tunnels => &tunnel::TUNNEL_METRICS,
-            Self::Uplinks => &uplink::UPLINK_METRICS,
-            Self::Tables => &system::TABLE_USAGE_METRICS,
-            Self::HostLimits => &forwarding::PER_HOST_LIMIT_METRICS,
-            Self::Mdns => &forwarding::MDNS_RELAY_METRICS,
-            Self::Dns => &dns::DNS_METRICS,
-            Self::Host => &system::HOST_SYSTEM_METRICS,
-            Self::Alarms => &system::ALARM_METRICS,
-            Self::Audit => &system::AUDIT_METRICS,
-            Self::Config => &system::CONFIG_METRICS,
-            Self::MetricStore => &system::METRIC_STORE_METRICS,
-            Self::WebSocket => &system::WEBSOCKET_METRICS,
-            Self::Telemetry => &system::TELEMETRY_EXPORT_METRICS,
-        }
-    }
-
     /// Iterates over the metrics of this family.
     pub fn metrics(self) -> impl Iterator<Item = Metric> {
         let rows = self.info().metrics.iter();
         rows.map(move |info| Metric { family: self, info })
     }
+}
+
+/// A metric of one family, as the code that reads its value names it.
+pub trait MetricName: Copy {
+    /// The metric's name, kind, unit and help text.
+    fn info(self) -> &'static MetricInfo;
 }
 
 /// The definition of a metric family in the registry.
@@ -222,6 +110,13 @@ pub struct MetricInfo {
     /// Whether history is stored only if a metrics profile names the metric. Set for per-service metrics, which may
     /// have thousands of series.
     pub is_history_opt_in: bool,
+}
+
+impl MetricInfo {
+    /// The metric's name within its family for display, such as `cpu usage`.
+    pub fn display_name(&self) -> String {
+        self.name.replace('/', " ")
+    }
 }
 
 const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
@@ -304,7 +199,7 @@ impl Metric {
 
     /// The metric's name within its family for display, such as `cpu usage`.
     pub fn display_name(self) -> String {
-        self.info.name.replace('/', " ")
+        self.info.display_name()
     }
 }
 

@@ -3,7 +3,7 @@
 use context::stats::{bool_value, count_value, labeled_stats};
 use proto::ops::Stat;
 use types::Giid;
-use types::stat::MetricFamily;
+use types::stat::{DhcpClientMetric, DhcpServerMetric, DnsMetric, MetricFamily};
 
 use super::Dhcp;
 
@@ -27,25 +27,40 @@ fn dhcp_server_stats(feature: &Dhcp) -> Vec<Stat> {
         let counters = status.counters.get(giid).copied().unwrap_or_default();
         let pool = status.pools.get(giid);
         let values = [
-            ("acks", count_value(counters.acks)),
-            ("conflicts", count_value(counters.address_conflicts)),
-            ("declines", count_value(counters.declines)),
-            ("ignored", count_value(counters.ignored_messages)),
-            ("leases", pool.and_then(|it| count_value(it.leases))),
-            ("malformed", count_value(counters.malformed)),
-            ("naks", count_value(counters.naks)),
-            ("offers", count_value(counters.offers)),
-            ("pool-size", pool.and_then(|it| count_value(it.size))),
+            (DhcpServerMetric::Acks, count_value(counters.acks)),
             (
-                "pool-used",
+                DhcpServerMetric::Conflicts,
+                count_value(counters.address_conflicts),
+            ),
+            (DhcpServerMetric::Declines, count_value(counters.declines)),
+            (
+                DhcpServerMetric::Ignored,
+                count_value(counters.ignored_messages),
+            ),
+            (
+                DhcpServerMetric::Leases,
+                pool.and_then(|it| count_value(it.leases)),
+            ),
+            (DhcpServerMetric::Malformed, count_value(counters.malformed)),
+            (DhcpServerMetric::Naks, count_value(counters.naks)),
+            (DhcpServerMetric::Offers, count_value(counters.offers)),
+            (
+                DhcpServerMetric::PoolSize,
+                pool.and_then(|it| count_value(it.size)),
+            ),
+            (
+                DhcpServerMetric::PoolUsed,
                 pool.and_then(|it| count_value(it.used_addresses)),
             ),
-            ("received", count_value(counters.received)),
-            ("refused", count_value(counters.messages_ignored_by_limits)),
-            ("releases", count_value(counters.releases)),
-            ("sent", count_value(counters.sent)),
+            (DhcpServerMetric::Received, count_value(counters.received)),
             (
-                "shortened",
+                DhcpServerMetric::Refused,
+                count_value(counters.messages_ignored_by_limits),
+            ),
+            (DhcpServerMetric::Releases, count_value(counters.releases)),
+            (DhcpServerMetric::Sent, count_value(counters.sent)),
+            (
+                DhcpServerMetric::Shortened,
                 count_value(counters.replies_with_omitted_options),
             ),
         ];
@@ -68,14 +83,23 @@ fn dhcp_client_stats(feature: &Dhcp) -> Vec<Stat> {
         let remaining_s = ends_ms.saturating_sub(now_ms) / 1_000;
         let malformed = messages.malformed + client.counters.malformed_replies;
         let values = [
-            ("declines", count_value(client.counters.declines)),
-            ("has-lease", bool_value(client.lease.is_some())),
-            ("lease-remaining", count_value(remaining_s)),
-            ("leases", count_value(client.counters.accepted_leases)),
-            ("malformed", count_value(malformed)),
-            ("naks", count_value(client.counters.naks)),
-            ("received", count_value(messages.received)),
-            ("sent", count_value(messages.sent)),
+            (
+                DhcpClientMetric::Declines,
+                count_value(client.counters.declines),
+            ),
+            (
+                DhcpClientMetric::HasLease,
+                bool_value(client.lease.is_some()),
+            ),
+            (DhcpClientMetric::LeaseRemaining, count_value(remaining_s)),
+            (
+                DhcpClientMetric::Leases,
+                count_value(client.counters.accepted_leases),
+            ),
+            (DhcpClientMetric::Malformed, count_value(malformed)),
+            (DhcpClientMetric::Naks, count_value(client.counters.naks)),
+            (DhcpClientMetric::Received, count_value(messages.received)),
+            (DhcpClientMetric::Sent, count_value(messages.sent)),
         ];
         all.extend(labeled_stats(&[&plan.interface_name(*giid)], values));
     }
@@ -85,15 +109,15 @@ fn dhcp_client_stats(feature: &Dhcp) -> Vec<Stat> {
 fn dns_stats(feature: &Dhcp) -> Vec<Stat> {
     let dns = feature.service.dns_counters();
     let values = [
-        ("answers failed", dns.failed_answers),
-        ("answers local", dns.local_answers),
-        ("answers total", dns.answers),
-        ("connections open", dns.open_connections),
-        ("connections total", dns.accepted_tcp_connections),
-        ("daemon-failures", dns.daemon_failures),
-        ("queries forwarded", dns.forwarded_queries),
-        ("queries pending", dns.pending_queries),
-        ("queries total", dns.queries),
+        (DnsMetric::AnswersFailed, dns.failed_answers),
+        (DnsMetric::AnswersLocal, dns.local_answers),
+        (DnsMetric::AnswersTotal, dns.answers),
+        (DnsMetric::ConnectionsOpen, dns.open_connections),
+        (DnsMetric::ConnectionsTotal, dns.accepted_tcp_connections),
+        (DnsMetric::DaemonFailures, dns.daemon_failures),
+        (DnsMetric::QueriesForwarded, dns.forwarded_queries),
+        (DnsMetric::QueriesPending, dns.pending_queries),
+        (DnsMetric::QueriesTotal, dns.queries),
     ];
     labeled_stats(&[], values.map(|(name, count)| (name, count_value(count))))
 }

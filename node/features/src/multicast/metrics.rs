@@ -2,7 +2,7 @@
 
 use context::stats::{count_value, labeled_stats};
 use proto::ops::Stat;
-use types::stat::MetricFamily;
+use types::stat::{MdnsMetric, MetricFamily};
 
 use super::Multicast;
 
@@ -13,8 +13,8 @@ pub(super) fn stats(feature: &Multicast, family: MetricFamily) -> Option<Vec<Sta
 fn mdns_stats(feature: &Multicast) -> Vec<Stat> {
     let counters = &feature.mdns_counters;
     let values = [
-        ("relayed", &counters.relayed_messages),
-        ("sent", &counters.sent_copies),
+        (MdnsMetric::Relayed, &counters.relayed_messages),
+        (MdnsMetric::Sent, &counters.sent_copies),
     ];
     let relaxed = core::sync::atomic::Ordering::Relaxed;
     labeled_stats(

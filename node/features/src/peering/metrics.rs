@@ -6,7 +6,9 @@ use context::format::count_to_f64;
 use context::stats::{bool_value, labeled_stats};
 use forwarding::{PathCounter, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS};
 use proto::ops::{PeerPath, Stat};
-use types::stat::MetricFamily;
+use types::stat::{
+    MetadataMetric, MetricFamily, MetricName, PeerPathMetric, SessionRecoveryMetric,
+};
 
 use super::{Peering, answer_peers};
 
@@ -29,31 +31,57 @@ pub(super) fn stats(feature: &Peering, family: MetricFamily) -> Option<Vec<Stat>
     }
 }
 
-const SVR_METADATA_METRICS: [(&str, PathCounter); 9] = [
-    ("added", PathCounter::MetadataAdded),
-    ("removed", PathCounter::MetadataRemoved),
-    ("add-false-positive-correction", PathCounter::FalsePositive),
-    ("hmac invalid", PathCounter::Forged),
-    ("stale", PathCounter::Stale),
-    ("moved", PathCounter::SessionMoved),
-    ("duplication sent", PathCounter::Duplicated),
-    ("duplication eliminated", PathCounter::DuplicateEliminated),
-    ("duplication too-big", PathCounter::TooBigToDuplicate),
+const SVR_METADATA_METRICS: [(MetadataMetric, PathCounter); 9] = [
+    (MetadataMetric::Added, PathCounter::MetadataAdded),
+    (MetadataMetric::Removed, PathCounter::MetadataRemoved),
+    (
+        MetadataMetric::AddFalsePositiveCorrection,
+        PathCounter::FalsePositive,
+    ),
+    (MetadataMetric::HmacInvalid, PathCounter::Forged),
+    (MetadataMetric::Stale, PathCounter::Stale),
+    (MetadataMetric::Moved, PathCounter::SessionMoved),
+    (MetadataMetric::DuplicationSent, PathCounter::Duplicated),
+    (
+        MetadataMetric::DuplicationEliminated,
+        PathCounter::DuplicateEliminated,
+    ),
+    (
+        MetadataMetric::DuplicationTooBig,
+        PathCounter::TooBigToDuplicate,
+    ),
 ];
 
-const SVR_SESSION_RECOVERY_METRICS: [(&str, PathCounter); 9] = [
-    ("peer-restarts", PathCounter::PeerRestart),
-    ("suspect", PathCounter::SessionSuspect),
-    ("probing", PathCounter::SessionProbed),
-    ("sent-enable-metadata", PathCounter::SentEnableMetadata),
+const SVR_SESSION_RECOVERY_METRICS: [(SessionRecoveryMetric, PathCounter); 9] = [
     (
-        "received-enable-metadata",
+        SessionRecoveryMetric::PeerRestarts,
+        PathCounter::PeerRestart,
+    ),
+    (SessionRecoveryMetric::Suspect, PathCounter::SessionSuspect),
+    (SessionRecoveryMetric::Probing, PathCounter::SessionProbed),
+    (
+        SessionRecoveryMetric::SentEnableMetadata,
+        PathCounter::SentEnableMetadata,
+    ),
+    (
+        SessionRecoveryMetric::ReceivedEnableMetadata,
         PathCounter::ReceivedEnableMetadata,
     ),
-    ("recovered", PathCounter::SessionRecovered),
-    ("rebuilt", PathCounter::SessionRebuilt),
-    ("lost", PathCounter::SessionLost),
-    ("stale-answers", PathCounter::Stale),
+    (
+        SessionRecoveryMetric::Recovered,
+        PathCounter::SessionRecovered,
+    ),
+    (SessionRecoveryMetric::Rebuilt, PathCounter::SessionRebuilt),
+    (SessionRecoveryMetric::Lost, PathCounter::SessionLost),
+    (SessionRecoveryMetric::StaleAnswers, PathCounter::Stale),
+];
+
+const RECOVERY_TIME_METRICS: [SessionRecoveryMetric; SESSION_RECOVERY_TIME_BUCKETS.len() + 1] = [
+    SessionRecoveryMetric::TimeToRecover1Ms,
+    SessionRecoveryMetric::TimeToRecover10Ms,
+    SessionRecoveryMetric::TimeToRecover100Ms,
+    SessionRecoveryMetric::TimeToRecover1000Ms,
+    SessionRecoveryMetric::TimeToRecoverLonger,
 ];
 
 fn svr_metadata_stats(feature: &Peering) -> Vec<Stat> {
@@ -64,11 +92,13 @@ fn svr_metadata_stats(feature: &Peering) -> Vec<Stat> {
 
 fn svr_session_recovery_stats(feature: &Peering) -> Vec<Stat> {
     sum_by_peer(feature, |path| {
-        let bounds = SESSION_RECOVERY_TIME_BUCKETS.map(|bound| format!("{}-ms", bound.as_millis()));
-        let classes = bounds.into_iter().chain(["longer".to_owned()]);
-        let classes = classes.map(|class| format!("time-to-recover {class}"));
         let mut all = read_path_counters(&SVR_SESSION_RECOVERY_METRICS, path);
-        all.extend(classes.zip(path.counters.session_recovery_time_histogram()));
+        all.extend(
+            RECOVERY_TIME_METRICS
+                .into_iter()
+                .map(|it| it.info().display_name())
+                .zip(path.counters.session_recovery_time_histogram()),
+        );
         all
     })
 }
@@ -93,20 +123,30 @@ fn sum_by_peer(
     sums.into_iter().map(stat).collect()
 }
 
-fn read_path_counters(which: &[(&str, PathCounter)], path: &PathSnapshot) -> Vec<(String, u64)> {
-    let count =
-        |(metric, what): &(&str, PathCounter)| ((*metric).to_owned(), path.counters.get(*what));
-    which.iter().map(count).collect()
+fn read_path_counters(
+    which: &[(impl MetricName, PathCounter)],
+    path: &PathSnapshot,
+) -> Vec<(String, u64)> {
+    let counts = which
+        .iter()
+        .map(|(metric, what)| (metric.info().display_name(), path.counters.get(*what)));
+    counts.collect()
 }
 
 fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
     let quality = path.quality;
     let values = [
-        ("jitter", quality.map(|it| count_to_f64(it.jitter_us))),
-        ("latency", quality.map(|it| count_to_f64(it.latency_us))),
-        ("loss", quality.map(|it| it.loss_percent)),
-        ("mtu", path.mtu.map(f64::from)),
-        ("up", bool_value(path.status == "up")),
+        (
+            PeerPathMetric::Jitter,
+            quality.map(|it| count_to_f64(it.jitter_us)),
+        ),
+        (
+            PeerPathMetric::Latency,
+            quality.map(|it| count_to_f64(it.latency_us)),
+        ),
+        (PeerPathMetric::Loss, quality.map(|it| it.loss_percent)),
+        (PeerPathMetric::Mtu, path.mtu.map(f64::from)),
+        (PeerPathMetric::Up, bool_value(path.status == "up")),
     ];
     labeled_stats(&[&path.peer, &path.name], values)
 }

@@ -4,7 +4,7 @@ use context::format::count_to_f64;
 use context::stats::{count_value, labeled_stats};
 use fib::Origin;
 use proto::ops::Stat;
-use types::stat::MetricFamily;
+use types::stat::{FibMetric, MetricFamily, RibMetric, RouteUpdateMetric};
 
 use super::Routing;
 use super::status::answer_routing;
@@ -28,14 +28,14 @@ fn fib_stats(feature: &Routing) -> Vec<Stat> {
     let of = |origin: Origin| {
         let source = routes.origin_summary(origin, &[]);
         let values = [
-            ("entries", count_value(source.in_fib)),
-            ("stale-entries", count_value(source.stale)),
+            (FibMetric::Entries, count_value(source.in_fib)),
+            (FibMetric::StaleEntries, count_value(source.stale)),
         ];
         labeled_stats(&[origin.as_str()], values)
     };
     let latency = feature.get().update_stats.last_fib_publish_latency;
     let latency_us = latency.map(|it| it.as_secs_f64() * 1e6);
-    let overall = labeled_stats(&["all"], [("programming-latency", latency_us)]);
+    let overall = labeled_stats(&["all"], [(FibMetric::ProgrammingLatency, latency_us)]);
     let by_origin = Origin::ALL.into_iter().flat_map(of);
     by_origin.chain(overall).collect()
 }
@@ -44,9 +44,12 @@ fn route_update_stats(feature: &Routing) -> Vec<Stat> {
     let updates = feature.snapshot.get().update_stats;
     let total = updates.added + updates.withdrawn;
     let figures = [
-        ("received add", count_value(updates.added)),
-        ("received delete", count_value(updates.withdrawn)),
-        ("received total", count_value(total)),
+        (RouteUpdateMetric::ReceivedAdd, count_value(updates.added)),
+        (
+            RouteUpdateMetric::ReceivedDelete,
+            count_value(updates.withdrawn),
+        ),
+        (RouteUpdateMetric::ReceivedTotal, count_value(total)),
     ];
     labeled_stats(&[], figures)
 }
@@ -56,8 +59,11 @@ fn rib_stats(feature: &Routing) -> Vec<Stat> {
     let of = |(origin, routes): (Origin, u64)| {
         let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
         let figures = [
-            ("convergence-time", last.map(|it| count_to_f64(it.held_ms))),
-            ("routes", Some(count_to_f64(routes))),
+            (
+                RibMetric::ConvergenceTime,
+                last.map(|it| count_to_f64(it.held_ms)),
+            ),
+            (RibMetric::Routes, Some(count_to_f64(routes))),
         ];
         labeled_stats(&[origin.as_str()], figures)
     };

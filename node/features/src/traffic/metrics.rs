@@ -3,7 +3,7 @@
 use context::stats::{count_value, labeled_stats};
 use proto::ops::Stat;
 use types::Name;
-use types::stat::MetricFamily;
+use types::stat::{MetricFamily, TrafficMetric};
 
 use super::{Traffic, TrafficStats};
 
@@ -31,19 +31,34 @@ fn traffic_stats_by(feature: &Traffic, family: MetricFamily) -> Vec<Stat> {
 fn labeled_traffic_stats((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {
     let (received, transmitted) = (it.received, it.transmitted);
     let figures = [
-        ("bandwidth", Some(received.total + transmitted.total)),
-        ("bandwidth-received", Some(received.total)),
-        ("bandwidth-received-tcp", Some(received.tcp)),
-        ("bandwidth-received-udp", Some(received.udp)),
-        ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
-        ("bandwidth-transmitted", Some(transmitted.total)),
-        ("bandwidth-transmitted-tcp", Some(transmitted.tcp)),
-        ("bandwidth-transmitted-udp", Some(transmitted.udp)),
-        ("bandwidth-udp", Some(received.udp + transmitted.udp)),
-        ("packets", Some(it.packets_per_s)),
-        ("session-arrival-rate", Some(it.opened_per_s)),
-        ("session-count", count_value(it.sessions)),
-        ("session-departure-rate", Some(it.ended_per_s)),
+        (
+            TrafficMetric::Bandwidth,
+            Some(received.total + transmitted.total),
+        ),
+        (TrafficMetric::BandwidthReceived, Some(received.total)),
+        (TrafficMetric::BandwidthReceivedTcp, Some(received.tcp)),
+        (TrafficMetric::BandwidthReceivedUdp, Some(received.udp)),
+        (
+            TrafficMetric::BandwidthTcp,
+            Some(received.tcp + transmitted.tcp),
+        ),
+        (TrafficMetric::BandwidthTransmitted, Some(transmitted.total)),
+        (
+            TrafficMetric::BandwidthTransmittedTcp,
+            Some(transmitted.tcp),
+        ),
+        (
+            TrafficMetric::BandwidthTransmittedUdp,
+            Some(transmitted.udp),
+        ),
+        (
+            TrafficMetric::BandwidthUdp,
+            Some(received.udp + transmitted.udp),
+        ),
+        (TrafficMetric::Packets, Some(it.packets_per_s)),
+        (TrafficMetric::SessionArrivalRate, Some(it.opened_per_s)),
+        (TrafficMetric::SessionCount, count_value(it.sessions)),
+        (TrafficMetric::SessionDepartureRate, Some(it.ended_per_s)),
     ];
     labeled_stats(&[name.as_str()], figures)
 }

@@ -2,7 +2,7 @@
 
 use context::stats::{bool_value, count_value, labeled_stats};
 use proto::ops::{Stat, Tunnel};
-use types::stat::MetricFamily;
+use types::stat::{MetricFamily, TunnelMetric};
 
 use super::Tunnels;
 use super::status::tunnel_states;
@@ -19,9 +19,9 @@ fn tunnel_stats(tunnels: &Tunnels) -> Vec<Stat> {
         labeled_stats(
             &[&tunnel.name],
             [
-                ("peers-down", count("down")),
-                ("peers-up", count("up")),
-                ("ready", ready),
+                (TunnelMetric::PeersDown, count("down")),
+                (TunnelMetric::PeersUp, count("up")),
+                (TunnelMetric::Ready, ready),
             ],
         )
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use context::stats::{bool_value, labeled_stats};
 use proto::ops::{Stat, Uplink};
-use types::stat::MetricFamily;
+use types::stat::{MetricFamily, UplinkMetric};
 use types::{Giid, Hop};
 
 use super::Uplinks;
@@ -24,25 +24,31 @@ fn uplink_stats(feature: &Uplinks) -> Vec<Stat> {
             .unwrap_or_default();
         let latency = uplink_latency(feature, giid, &uplink);
         let values = [
-            ("bandwidth-received", Some(traffic.received.total.round())),
-            ("bandwidth-sent", Some(traffic.transmitted.total.round())),
             (
-                "has-pppoe-session",
+                UplinkMetric::BandwidthReceived,
+                Some(traffic.received.total.round()),
+            ),
+            (
+                UplinkMetric::BandwidthSent,
+                Some(traffic.transmitted.total.round()),
+            ),
+            (
+                UplinkMetric::HasPppoeSession,
                 uplink
                     .pppoe
                     .and_then(|it| bool_value(it.session_id.is_some())),
             ),
-            ("in-use", bool_value(uplink.in_use)),
+            (UplinkMetric::InUse, bool_value(uplink.in_use)),
             (
-                "latency",
+                UplinkMetric::Latency,
                 latency.map(|it| (it.as_secs_f64() * 1e6).round()),
             ),
             (
-                "prefix-remaining",
+                UplinkMetric::PrefixRemaining,
                 uplink.ipv6.map(|it| it.valid_lifetime_s().into()),
             ),
             (
-                "up",
+                UplinkMetric::Up,
                 bool_value(uplink.state == state::UplinkState::Up.as_str()),
             ),
         ];

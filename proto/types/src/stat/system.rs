@@ -1,108 +1,55 @@
 //! Host and management metrics.
 
-use super::{MetricFamilyInfo, counter, gauge};
+use super::declare::metrics;
 
-#[rustfmt::skip]
-pub(super) static TABLE_USAGE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "platform/table",
-    title: "Table Stats",
-    label_names: &["table"],
-    metrics: &[
-        gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
-        gauge("limit", "entries", "Table capacity."),
-        gauge("usage", "%", "Entries as a share of capacity."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static HOST_SYSTEM_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "system",
-    title: "System Stats",
-    label_names: &[],
-    metrics: &[
-        gauge("cpu/usage", "%", "CPU usage across all cores."),
-        gauge("disk/usage", "%", "Usage of the data directory's file system."),
-        gauge("memory/resident", "bytes", "Resident memory of the node process."),
-        gauge("memory/usage", "%", "Host memory usage, excluding reclaimable memory."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static ALARM_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "alarm",
-    title: "Alarm Stats",
-    label_names: &["severity"],
-    metrics: &[
-        gauge("active", "alarms", "Active alarms of the router, including shelved ones."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static AUDIT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "audit",
-    title: "Audit Stats",
-    label_names: &[],
-    metrics: &[
-        counter("events/produced", "events", "Audit events recorded by this node."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static CONFIG_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "config",
-    title: "Configuration Stats",
-    label_names: &[],
-    metrics: &[
-        gauge("committed-revision", "revisions", "Newest known committed revision."),
-        gauge("running-revision", "revisions", "Revision running on this node."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static METRIC_STORE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "metrics-store",
-    title: "Metrics Store Stats",
-    label_names: &[],
-    metrics: &[
-        gauge("bytes", "bytes", "Disk usage, including the other node's history."),
-        gauge("compaction-time", "us", "Time to write and roll up the last sample, and to compact and expire files."),
-        counter("dropped", "values", "Values dropped: over budget, out of space or out of order."),
-        gauge("series", "series", "Local series in the last sample."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static WEBSOCKET_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "websocket",
-    title: "WebSocket Stats",
-    label_names: &[],
-    metrics: &[
-        gauge("cache-bytes", "bytes", "Size of the resend caches, including replicas."),
-        counter("conflated", "messages", "Messages superseded while their client was behind."),
-        gauge("connections", "connections", "Open now."),
-        counter("messages", "messages", "Messages given a sequence number."),
-        counter("recoveries/here", "attempts", "Succeeded with a session of this node."),
-        counter("recoveries/moved", "attempts", "Succeeded with a session of the other node."),
-        counter("recoveries/refused", "attempts", "Failed."),
-        gauge("sessions/attached", "sessions", "Sessions connected to this node."),
-        gauge("sessions/copies", "sessions", "Replicas of the other node's sessions."),
-        gauge("sessions/detached", "sessions", "Sessions awaiting reconnection."),
-        gauge("sessions/unreplicated", "sessions", "Recoverable sessions without a replica."),
-        counter("slow-disconnects", "connections", "Closed because their client did not read."),
-        gauge("subscriptions", "subscriptions", "Subscriptions of local sessions."),
-    ],
-};
-
-#[rustfmt::skip]
-pub(super) static TELEMETRY_EXPORT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
-    path: "telemetry",
-    title: "OpenTelemetry Export Stats",
-    label_names: &["signal"],
-    metrics: &[
-        counter("dropped", "items", "Spans, log records or data points dropped from a full queue."),
-        counter("exported", "items", "Items accepted by the collector."),
-        counter("failures", "requests", "Failed requests, which are retried."),
-        gauge("queue-bytes", "bytes", "Size of the export queue."),
-        counter("rejected", "items", "Items permanently rejected by the collector."),
-    ],
-};
+metrics! {
+    TableMetric {
+        Entries = gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol.");
+        Limit = gauge("limit", "entries", "Table capacity.");
+        Usage = gauge("usage", "%", "Entries as a share of capacity.");
+    }
+    HostMetric {
+        CpuUsage = gauge("cpu/usage", "%", "CPU usage across all cores.");
+        DiskUsage = gauge("disk/usage", "%", "Usage of the data directory's file system.");
+        MemoryResident = gauge("memory/resident", "bytes", "Resident memory of the node process.");
+        MemoryUsage = gauge("memory/usage", "%", "Host memory usage, excluding reclaimable memory.");
+    }
+    AlarmMetric {
+        Active = gauge("active", "alarms", "Active alarms of the router, including shelved ones.");
+    }
+    AuditMetric {
+        EventsProduced = counter("events/produced", "events", "Audit events recorded by this node.");
+    }
+    ConfigMetric {
+        CommittedRevision = gauge("committed-revision", "revisions", "Newest known committed revision.");
+        RunningRevision = gauge("running-revision", "revisions", "Revision running on this node.");
+    }
+    StoreMetric {
+        Bytes = gauge("bytes", "bytes", "Disk usage, including the other node's history.");
+        CompactionTime = gauge("compaction-time", "us", "Time to write and roll up the last sample, and to compact and expire files.");
+        Dropped = counter("dropped", "values", "Values dropped: over budget, out of space or out of order.");
+        Series = gauge("series", "series", "Local series in the last sample.");
+    }
+    WebSocketMetric {
+        CacheBytes = gauge("cache-bytes", "bytes", "Size of the resend caches, including replicas.");
+        Conflated = counter("conflated", "messages", "Messages superseded while their client was behind.");
+        Connections = gauge("connections", "connections", "Open now.");
+        Messages = counter("messages", "messages", "Messages given a sequence number.");
+        RecoveriesHere = counter("recoveries/here", "attempts", "Succeeded with a session of this node.");
+        RecoveriesMoved = counter("recoveries/moved", "attempts", "Succeeded with a session of the other node.");
+        RecoveriesRefused = counter("recoveries/refused", "attempts", "Failed.");
+        SessionsAttached = gauge("sessions/attached", "sessions", "Sessions connected to this node.");
+        SessionsCopies = gauge("sessions/copies", "sessions", "Replicas of the other node's sessions.");
+        SessionsDetached = gauge("sessions/detached", "sessions", "Sessions awaiting reconnection.");
+        SessionsUnreplicated = gauge("sessions/unreplicated", "sessions", "Recoverable sessions without a replica.");
+        SlowDisconnects = counter("slow-disconnects", "connections", "Closed because their client did not read.");
+        Subscriptions = gauge("subscriptions", "subscriptions", "Subscriptions of local sessions.");
+    }
+    TelemetryMetric {
+        Dropped = counter("dropped", "items", "Spans, log records or data points dropped from a full queue.");
+        Exported = counter("exported", "items", "Items accepted by the collector.");
+        Failures = counter("failures", "requests", "Failed requests, which are retried.");
+        QueueBytes = gauge("queue-bytes", "bytes", "Size of the export queue.");
+        Rejected = counter("rejected", "items", "Items permanently rejected by the collector.");
+    }
+}
