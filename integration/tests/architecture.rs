@@ -39,6 +39,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("recovery", &["types"]),
     // Shared by the I/O crates.
     ("runtime", &["types"]),
+    ("netlink", &[]),
     // The kernel part of the data plane.
     ("xdp", &["types"]),
     // The devices and the counters of the data plane.
@@ -70,6 +71,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "frr",
         &[
+            "netlink",
             "types",
             "wire",
             "config",
@@ -79,8 +81,14 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "runtime",
         ],
     ),
-    ("tunnel", &["types", "wire", "config", "runtime", "xdp"]),
-    ("dhcp", &["types", "wire", "config", "alarms", "runtime"]),
+    (
+        "tunnel",
+        &["netlink", "types", "wire", "config", "runtime", "xdp"],
+    ),
+    (
+        "dhcp",
+        &["netlink", "types", "wire", "config", "alarms", "runtime"],
+    ),
     (
         "ops",
         &["types", "proto", "runtime", "recovery", "identity"],
@@ -167,6 +175,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "raft",
             "raft-state",
             "routing",
+            "netlink",
             "runtime",
             "session",
             "svr",

@@ -13,10 +13,11 @@ use admin::bootstrap::removed::RemovalWatch;
 use admin::bootstrap::{MemberListWriter, heartbeat_key};
 use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
+use config::valid::{Node, Router};
 use context::identity::NodeIdentity;
 use context::peer::PeerClient;
 use context::peer::server::PeerHandlers;
-use context::roles::{GroupRoles, recorded_epoch_for};
+use context::roles::recorded_epoch_for;
 use context::running::RunningConfig;
 use context::{NodeContext, Setup};
 use features::address_sets::AddressSets;
@@ -26,6 +27,7 @@ use ops::BackendSlot;
 use plan::forwarding::DataPlaneProcessSettings;
 use plan::redundancy::GroupAssignment;
 use raft::Cluster;
+use raft_state::ControlState;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem, watch};
 use types::GroupEpochGates;
@@ -191,20 +193,23 @@ fn start_subsystems(
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_if_no_spare_core(node, process.cores);
     let state = cluster.control.state();
-    let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
-    let found = data_plane.interfaces().devices();
-    let names = router.redundancy_groups.iter().map(|group| &group.name);
-    let planned =
-        plan::redundancy::groups_with_ids(router).filter_map(|group @ (_, configured)| {
-            let seen = recorded_epoch_for(&state, &configured.name, &names);
-            let seen = (seen, state.cluster_version());
-            plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
-        });
+    let planned = plan_redundancy_groups(
+        bootstrap,
+        &identity,
+        (router, node),
+        &state,
+        &data_plane,
+        heartbeat_key,
+    );
     let alone = state.highest_epoch().next_claimable_by(process.node);
-    let (roles, role_events) =
-        local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
-    let pair = (&cluster, &roles, heartbeat_key);
-    start_fabric(bootstrap, pair, &data_plane, subsystem);
+    let (roles, role_events) = local::start_redundancy(
+        planned.into_iter(),
+        alone,
+        gates,
+        &data_plane,
+        clock,
+        subsystem,
+    )?;
     let running = watch::Sender::new(running);
     let node = NodeContext {
         bootstrap: Arc::new(bootstrap.clone()),
@@ -219,6 +224,7 @@ fn start_subsystems(
         roles,
         running_config: running.subscribe(),
     };
+    start_fabric(&node, heartbeat_key, subsystem);
     let parts = SharedHandles {
         node,
         data_plane_process_params: process,
@@ -240,12 +246,36 @@ fn start_subsystems(
     control_tasks::start(&parts, running, inputs, timelines, subsystem)
 }
 
-fn start_fabric(
+fn plan_redundancy_groups(
     bootstrap: &Bootstrap,
-    (cluster, roles, heartbeat_key): (&Cluster, &GroupRoles, &SharedHmacKey),
+    identity: &NodeIdentity,
+    (router, node): (&Router, &Node),
+    state: &ControlState,
     data_plane: &forwarding::Handle,
-    subsystem: &mut Subsystem,
-) {
+    heartbeat_key: &SharedHmacKey,
+) -> Vec<vrrp::GroupPlan> {
+    let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
+    let found = data_plane.interfaces().devices();
+    let names = router.redundancy_groups.iter().map(|group| &group.name);
+    let planned =
+        plan::redundancy::groups_with_ids(router).filter_map(|group @ (_, configured)| {
+            let seen = (
+                recorded_epoch_for(state, &configured.name, &names),
+                state.cluster_version(),
+            );
+            plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
+        });
+    planned.collect()
+}
+
+fn start_fabric(node: &NodeContext, heartbeat_key: &SharedHmacKey, subsystem: &mut Subsystem) {
+    let NodeContext {
+        bootstrap,
+        cluster,
+        roles,
+        data_plane,
+        ..
+    } = node;
     if let Some(first) = roles.first() {
         let incarnation = cluster.state.incarnation().0;
         let group = &first.name;

@@ -1,19 +1,18 @@
 //! Creates one veth pair per network-interface. FRR's end has the addresses. The data plane's end
 //! is down while the interface has no link.
 
+use netlink::Connection;
+use netlink::LOOPBACK_IFINDEX;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
 use nix::net::if_::if_nametoindex;
-use rtnetlink::{Handle, LinkUnspec, LinkVeth};
+use rtnetlink::{LinkUnspec, LinkVeth};
 use runtime::daemon::{Namespace, NamespaceError, error_mapper_for_step};
-use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
 use crate::plan::{PuntInterface, frr_device_ifindex, frr_device_name};
-
-const LOOPBACK_IFINDEX: u32 = 1;
 
 /// The kernel interface indexes of the veth pair between FRR and the data plane for one interface.
 #[derive(Clone, Copy, Debug)]
@@ -28,8 +27,7 @@ pub struct VethPair {
 pub(crate) struct PuntInterfaces {
     pub(crate) pairs: Vec<VethPair>,
     loopbacks: BTreeSet<IpAddr>,
-    netlink: Handle,
-    _connection: JoinSet<()>,
+    netlink: Connection,
 }
 
 impl PuntInterfaces {
@@ -37,18 +35,14 @@ impl PuntInterfaces {
         namespace: &Namespace,
         interfaces: &[PuntInterface],
     ) -> Result<Self, NamespaceError> {
-        let opened = namespace.run(rtnetlink::new_connection).await;
-        let (socket, netlink, _) =
-            opened.map_err(error_mapper_for_step("open a netlink socket"))?;
-        let mut connection = JoinSet::new();
-        connection.spawn(async { drop(socket.await) });
+        let opened = namespace.run(Connection::open).await;
+        let netlink = opened.map_err(error_mapper_for_step("open a netlink socket"))?;
         let mut all = Self {
             pairs: Vec::new(),
             loopbacks: BTreeSet::new(),
             netlink,
-            _connection: connection,
         };
-        let loopback = all.set_link_state(LOOPBACK_IFINDEX, true).await;
+        let loopback = all.netlink.set_loopback_up().await;
         loopback.map_err(error_mapper_for_step("set FRR's loopback up"))?;
         for interface in interfaces {
             let made = all.create_veth_pair(namespace, interface).await;
@@ -66,8 +60,7 @@ impl PuntInterfaces {
         let giid = interface.giid;
         let (frr_end, peer_end) = (frr_device_name(giid), format!("t{}", giid.0));
         let pair = LinkVeth::new(&frr_end, &peer_end).ifindex(frr_device_ifindex(giid));
-        let link = || self.netlink.link();
-        let added = link().add(pair.build()).execute().await;
+        let added = self.netlink.link().add(pair.build()).execute().await;
         added.map_err(io::Error::other)?;
         let indexes = move || Ok((if_nametoindex(&*frr_end)?, if_nametoindex(&*peer_end)?));
         let (frr_ifindex, data_plane_ifindex) = namespace.run(indexes).await?;
@@ -78,8 +71,7 @@ impl PuntInterfaces {
             LinkUnspec::new_with_ifindex(data_plane_ifindex).mtu(u16::MAX.into()),
         ];
         for end in ends {
-            let set = link().set(end.up().build()).execute().await;
-            set.map_err(io::Error::other)?;
+            self.netlink.set(end.up()).await?;
         }
         for address in &interface.addresses {
             let (ip, len) = (address.addr(), address.prefix_len());
@@ -123,7 +115,6 @@ impl PuntInterfaces {
     async fn set_link_state(&self, index: u32, is_up: bool) -> io::Result<()> {
         let link = LinkUnspec::new_with_ifindex(index);
         let link = if is_up { link.up() } else { link.down() };
-        let request = self.netlink.link().set(link.build());
-        request.execute().await.map_err(io::Error::other)
+        self.netlink.set(link).await
     }
 }

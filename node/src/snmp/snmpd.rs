@@ -9,13 +9,12 @@ use config::valid::{Snmp, SnmpAuthentication, SnmpUser};
 use context::identity::NodeIdentity;
 use data_encoding::HEXLOWER;
 use identity::MIN_PLAUSIBLE_CLOCK_UNIX_S;
+use netlink::Connection;
 use nix::mount::{MsFlags, mount};
-use rtnetlink::LinkUnspec;
 use runtime::daemon::{DaemonPolicy, Namespace, mount_tmpfs};
 use runtime::files::{self, ReadAccess};
 use telemetry::snmp::{SHA1, SHA256, SHA512, master_key_hex};
 use tokio::process::Command;
-use tokio::task::JoinSet;
 
 pub(super) const AGENTX_SOCKET: &str = "/run/agentx";
 const CONFIGURATION_FILE: &str = "/run/snmpd.conf";
@@ -24,7 +23,6 @@ const TCP_WRAPPERS_DENY_FILE: &str = "/etc/hosts.deny";
 const MODULES: &str = "vacm_conf,usmConf,snmpEngine,usmStats";
 /// Net-SNMP's enterprise number, and the format "octets" (RFC 3411 §5).
 const ENGINE_ID_PREFIX: &str = "80001f8805";
-const LOOPBACK_IFINDEX: u32 = 1;
 const NOBODY_ID: &str = "65534";
 
 pub(super) const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
@@ -107,16 +105,8 @@ impl Installation {
 
 pub(super) async fn create_namespace() -> io::Result<Namespace> {
     let namespace = Namespace::new("snmp-namespace").await?;
-    let (socket, netlink, _) = namespace.run(rtnetlink::new_connection).await?;
-    let mut connection = JoinSet::new();
-    connection.spawn(async { drop(socket.await) });
-    let loopback = LinkUnspec::new_with_ifindex(LOOPBACK_IFINDEX).up().build();
-    netlink
-        .link()
-        .set(loopback)
-        .execute()
-        .await
-        .map_err(io::Error::other)?;
+    let netlink = namespace.run(Connection::open).await?;
+    netlink.set_loopback_up().await?;
     Ok(namespace)
 }
 

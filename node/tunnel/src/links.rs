@@ -102,7 +102,7 @@ impl Links {
     }
 
     /// A netlink connection inside the namespace.
-    pub(crate) const fn netlink(&self) -> &Handle {
+    pub(crate) fn netlink(&self) -> &Handle {
         &self.inside.handle
     }
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use hickory_proto::op::Query;
 use ipnet::IpNet;
+use netlink::Connection;
 use nix::net::if_::if_nametoindex;
 use nix::sys::stat::{Mode, umask};
 use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
 use runtime::daemon::{Namespace, mount_tmpfs};
 use runtime::{Clock, watch};
 use tokio::net::UdpSocket;
-use tokio::task::JoinSet;
 use types::MacAddr;
 
 use crate::dns_message::{DNS_PORT, build_query, health_check_question};
@@ -25,7 +25,6 @@ use crate::traffic::DnsTrafficFilter;
 pub(super) const HOSTS_DIRECTORY: &str = "/run/dnsmasq";
 /// The hosts file with the names of DHCP clients.
 pub(super) const LEASES_PATH: &str = "/run/dnsmasq/leases";
-const LOOPBACK_IFINDEX: u32 = 1;
 /// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
 const VETH_MTU: u32 = 1_280;
 /// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
@@ -43,8 +42,7 @@ pub(super) struct DnsmasqLink<P> {
     pub(super) namespace: Namespace,
     pub(super) addresses: BTreeSet<IpAddr>,
     pub(super) port: P,
-    netlink: rtnetlink::Handle,
-    _connection: JoinSet<()>,
+    netlink: Connection,
     ifindex: u32,
     hosts_file: Arc<String>,
     health_socket: UdpSocket,
@@ -65,24 +63,19 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
             // dnsmasq reads its hosts file as the user `nobody`.
             umask(Mode::from_bits_truncate(0o022));
             std::fs::create_dir(HOSTS_DIRECTORY)?;
-            rtnetlink::new_connection()
+            Connection::open()
         };
-        let (socket, netlink, _) = namespace.run(prepare).await?;
-        let mut connection = JoinSet::new();
-        connection.spawn(async { drop(socket.await) });
+        let netlink = namespace.run(prepare).await?;
         let add = netlink.link().add(LinkVeth::new("dns", "punt").build());
         add.execute().await.map_err(io::Error::other)?;
         let indexes = || Ok((if_nametoindex("dns")?, if_nametoindex("punt")?));
         let (inner, outer) = namespace.run(indexes).await?;
         let end = |index| LinkUnspec::new_with_ifindex(index).mtu(VETH_MTU).arp(false);
-        for device in [
-            LinkUnspec::new_with_ifindex(LOOPBACK_IFINDEX),
-            end(inner).address(MacAddr::PUNT_INTERFACE.0.to_vec()),
-            end(outer),
-        ] {
-            let set = netlink.link().set(device.up().build());
-            set.execute().await.map_err(io::Error::other)?;
-        }
+        netlink.set_loopback_up().await?;
+        netlink
+            .set(end(inner).address(MacAddr::PUNT_INTERFACE.0.to_vec()).up())
+            .await?;
+        netlink.set(end(outer).up()).await?;
         let health_socket = bind_in_namespace(&namespace, Ipv4Addr::LOCALHOST.into()).await?;
         let open_port = move || network.open(outer, plan, previous_port);
         let port = namespace.run(open_port).await?;
@@ -91,7 +84,6 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
             addresses: BTreeSet::new(),
             port,
             netlink,
-            _connection: connection,
             ifindex: inner,
             hosts_file: Arc::default(),
             health_socket,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ::netlink::Connection;
 use anyhow::{Context as _, Result};
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
@@ -15,7 +16,6 @@ use rtnetlink::packet_route::address::{
 use rtnetlink::packet_route::route::{RouteAttribute, RouteMetric, RouteScope};
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
-use tokio::task::JoinSet;
 use types::MacAddr;
 
 /// The routing table for the replies of host services.
@@ -36,20 +36,13 @@ pub(super) struct Veth<'a> {
 }
 
 pub(super) struct Netlink {
-    handle: rtnetlink::Handle,
-    _connection: JoinSet<()>,
+    handle: Connection,
 }
 
 impl Netlink {
     pub(super) fn open() -> Result<Self> {
-        let (socket, handle, _) =
-            rtnetlink::new_connection().context("cannot open a netlink socket")?;
-        let mut connection = JoinSet::new();
-        connection.spawn(async { drop(socket.await) });
-        Ok(Self {
-            handle,
-            _connection: connection,
-        })
+        let handle = Connection::open().context("cannot open a netlink socket")?;
+        Ok(Self { handle })
     }
 
     /// Creates or repairs `veth`, and returns the device indexes of its Linux end and its data plane end.
@@ -71,17 +64,20 @@ impl Netlink {
             let link = LinkUnspec::new_with_ifindex(index)
                 .mtu(veth.mtu.into())
                 .up();
-            let request = self.handle.link().set(link.build()).execute();
-            request.await.context("cannot set the device up")?;
+            self.handle
+                .set(link)
+                .await
+                .context("cannot set the device up")?;
         }
         self.set_addresses(ends[0], veth).await?;
         Ok(ends)
     }
 
     pub(super) async fn set_loopback_up(&self) -> Result<()> {
-        let link = LinkUnspec::new_with_ifindex(if_nametoindex("lo")?).up();
-        let request = self.handle.link().set(link.build()).execute();
-        request.await.context("cannot set the loopback device up")
+        self.handle
+            .set_loopback_up()
+            .await
+            .context("cannot set the loopback device up")
     }
 
     /// Deletes a device, if it exists, and with it its peer, addresses and routes.

@@ -3,6 +3,7 @@
 use std::io::{self, Read as _};
 use std::net::IpAddr;
 
+use netlink::LOOPBACK_IFINDEX;
 use nix::libc;
 use rtnetlink::LinkXfrm;
 use socket2::{Domain, Socket, Type};
@@ -11,7 +12,6 @@ use crate::links::Links;
 
 /// The ID that connects SAs and policies with the XFRM interface.
 pub(super) const XFRM_INTERFACE_ID: u32 = 1;
-const LOOPBACK_IFINDEX: u32 = 1;
 
 // From linux/netlink.h and linux/xfrm.h.
 const NLM_F_REQUEST_AND_ACK: u16 = 0x5;

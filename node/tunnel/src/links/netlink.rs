@@ -3,14 +3,14 @@
 use std::io;
 use std::net::IpAddr;
 
+use ::netlink::Connection;
 use futures::TryStreamExt as _;
 use ipnet::IpNet;
 use nix::errno::Errno;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::route::RouteScope;
-use rtnetlink::{Handle, LinkUnspec, RouteMessageBuilder};
-use tokio::task::JoinSet;
+use rtnetlink::{LinkUnspec, RouteMessageBuilder};
 
 /// The errors that mean that an IPv6 address or route exists already, or that the kernel or device has no IPv6.
 const PRESENT_OR_NO_IPV6: &[Errno] = &[
@@ -21,8 +21,7 @@ const PRESENT_OR_NO_IPV6: &[Errno] = &[
 ];
 
 pub(super) struct Netlink {
-    pub(super) handle: Handle,
-    _connection: JoinSet<()>,
+    pub(super) handle: Connection,
 }
 
 #[derive(Default)]
@@ -57,13 +56,8 @@ impl From<LinkMessage> for Device {
 impl Netlink {
     /// Connects to the calling thread's namespace.
     pub(super) fn open() -> io::Result<Self> {
-        let (socket, handle, _) = rtnetlink::new_connection()?;
-        let mut connection = JoinSet::new();
-        connection.spawn(async { drop(socket.await) });
-        Ok(Self {
-            handle,
-            _connection: connection,
-        })
+        let handle = Connection::open()?;
+        Ok(Self { handle })
     }
 
     pub(super) async fn find(&self, name: &str) -> io::Result<Option<Device>> {
