@@ -5,9 +5,9 @@ fn main() {
     let level = std::env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=TANDEM_OPT_LEVEL={level}");
 
-    // Cargo names a custom profile only in this path: TARGET/PROFILE/build/PACKAGE/out.
+    // Cargo names a custom profile only in this path: TARGET/PROFILE/build/PACKAGE/HASH/out.
     let output = std::env::var("OUT_DIR").unwrap_or_default();
-    let profile = match output.rsplit('/').nth(3) {
+    let profile = match output.rsplit('/').nth(4) {
         Some("debug") => "dev",
         name => name.unwrap_or("unknown"),
     };

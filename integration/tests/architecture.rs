@@ -92,29 +92,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     // The lab drives the binary from outside, so a change to the router does not rebuild it.
     ("lab", &["types", "wire", "bfd", "runtime"]),
-    // Some benchmarks measure one crate, without the router around it.
-    (
-        "bench",
-        &[
-            "lab",
-            "svr",
-            "types",
-            "wire",
-            "bfd",
-            "runtime",
-            "history",
-            "sim",
-            "session",
-            "fib",
-            "forwarding",
-            "xdp",
-            "identity",
-            "raft",
-            "raft-state",
-            "metrics",
-            "archive",
-        ],
-    ),
+    // So do the benchmarks.
+    ("bench", &["lab", "sim", "types", "wire", "runtime"]),
     ("integration", &["types", "lab", "cli"]),
 ];
 

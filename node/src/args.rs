@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Run lab tools and benchmarks.
     #[cfg(feature = "lab")]
     #[command(subcommand)]
-    Lab(bench::LabCommand),
+    Lab(lab::command::LabCommand),
     /// Placeholder for `demo` and `lab` that explains why this build lacks them.
     #[cfg(not(feature = "lab"))]
     #[command(alias = "demo", hide = true, disable_help_flag = true)]
@@ -195,7 +195,12 @@ mod tests {
             let has_json = command
                 .get_arguments()
                 .any(|it| it.get_long() == Some("json"));
-            assert!(has_json || is_long_running, "{words} has no --json");
+            // `tandem-lab` parses the options of these.
+            let is_forwarded = ["tandem lab bench", "tandem lab sim"].contains(&words.as_str());
+            assert!(
+                has_json || is_long_running || is_forwarded,
+                "{words} has no --json"
+            );
         }
     }
 

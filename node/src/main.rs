@@ -84,7 +84,7 @@ fn main() -> ExitCode {
         #[cfg(feature = "lab")]
         Command::Demo(args) => lab::demo::run(&args),
         #[cfg(feature = "lab")]
-        Command::Lab(command) => bench::run(&command),
+        Command::Lab(command) => lab::command::run(&command),
         #[cfg(not(feature = "lab"))]
         Command::Lab { .. } => {
             eprintln!("error: this build has no demo or lab; rebuild it with '--features lab'");

@@ -33,7 +33,8 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     names = ", ".join(TABLES)
     parser.add_argument("tables", nargs="*", metavar="TABLE", help=f"{names}; or readme for those that the README quotes (default: all)")
-    parser.add_argument("--program", type=Path, default=target / "dist/tandem", help="the binary (default: target/dist/tandem)")
+    parser.add_argument("--program", type=Path, default=target / "dist/tandem", help="the binary to measure (default: target/dist/tandem)")
+    parser.add_argument("--lab", type=Path, default=target / "dist/tandem-lab", help="the benchmarks (default: target/dist/tandem-lab)")
     parser.add_argument("--results", type=Path, default=target / "performance", help="the directory of raw results and logs (default: target/performance)")
     parser.add_argument("--redo", action="store_true", help="discard the saved runs of these tables")
     parser.add_argument("--print", action="store_true", help="print the tables and change no page")
@@ -42,21 +43,24 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"unknown table '{min(unknown)}'; use readme, or any of: {names}")
     if not arguments.program.is_file():
         parser.error(f"there is no program at {arguments.program}; run 'cargo build --profile dist'")
+    if not arguments.lab.is_file():
+        parser.error(f"there is no program at {arguments.lab}; run 'cargo build --profile dist -p bench'")
     return arguments
 
 
-def identify_binary_and_machine(program: Path) -> str:
+def identify_binaries_and_machine(*binaries: Path) -> str:
     models = re.findall(r"^model name.*", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     machine = repr((tuple(os.uname()), os.cpu_count(), models))
-    return hashlib.sha256(program.read_bytes() + machine.encode()).hexdigest()[:12]
+    return hashlib.sha256(b"".join(it.read_bytes() for it in binaries) + machine.encode()).hexdigest()[:12]
 
 
 class Runner:
     """Runs the benchmarks of one binary, and saves each result."""
 
-    def __init__(self, program: Path, results_directory: Path) -> None:
+    def __init__(self, program: Path, lab: Path, results_directory: Path) -> None:
         self.program = program.resolve()
-        self.identity = identify_binary_and_machine(program)
+        self.lab = lab.resolve()
+        self.identity = identify_binaries_and_machine(program, lab)
         results_directory.mkdir(parents=True, exist_ok=True)
         self.results_file = results_directory / f"{self.identity}.json"
         self.log_file = self.results_file.with_suffix(".log")
@@ -78,13 +82,14 @@ class Runner:
 
     def run_once(self, command: str) -> Json:
         # timeout(1) ends the benchmark with SIGTERM, so that it can remove its lab.
-        line = ["timeout", "--foreground", "--kill-after=30", str(RUN_TIMEOUT_S), str(self.program), "lab", "bench"]
+        line = ["timeout", "--foreground", "--kill-after=30", str(RUN_TIMEOUT_S), str(self.lab), "bench"]
+        environment = os.environ | {"TANDEM_PROGRAM": str(self.program)}
         with self.log_file.open("a") as log:
             print(f"=== {command}", file=log, flush=True)
-            process = subprocess.run([*line, *command.split(), "--json"], stdout=subprocess.PIPE, stderr=log, text=True, check=False)
+            process = subprocess.run([*line, *command.split(), "--json"], env=environment, stdout=subprocess.PIPE, stderr=log, text=True, check=False)
             log.write(process.stdout)
-        if identify_binary_and_machine(self.program) != self.identity:
-            sys.exit(f"error: {self.program} changed during the run")
+        if identify_binaries_and_machine(self.program, self.lab) != self.identity:
+            sys.exit(f"error: {self.program} or {self.lab} changed during the run")
         # A missed target also gives the exit status 1, so only the report tells whether the run succeeded.
         try:
             report: Json = json.loads(process.stdout.splitlines()[-1])
@@ -122,7 +127,7 @@ def replace_table(page: Path, name: str, table: str) -> None:
 
 def main() -> int:
     arguments = parse_arguments()
-    runner = Runner(arguments.program, arguments.results)
+    runner = Runner(arguments.program, arguments.lab, arguments.results)
     headlines = [benchmark for table in TABLES.values() for benchmark in table if any(row.headline for row in benchmark.rows)]
     quoted = [name for name, table in TABLES.items() if any(benchmark in headlines for benchmark in table)]
     names = [name for word in arguments.tables or TABLES for name in (quoted if word == "readme" else [word])]

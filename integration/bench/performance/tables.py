@@ -182,59 +182,12 @@ TABLES["rules-and-records"] = [
     Benchmark("session-records --rounds 3", [Row("Sessions/s with IPFIX over TCP", "*", "≥ 0.9×", "No records", ROUNDS)]),
 ]
 
-RECEIVE_METHODS = ("packet socket, recvmmsg", "packet socket, TPACKET_V3", "AF_XDP", "AF_XDP, and two map entries")
-TABLES["receive-methods"] = [
-    Benchmark("ports", runs=2, rows=[
-        *(Row(f"Under load: {name}, kpps", name, "", "Bare conntrack", scale=KILO) for name in RECEIVE_METHODS),
-        *(Row(f"Single frame: {name}, µs", name, keys=details("alone_us")) for name in RECEIVE_METHODS),
-    ]),
-]
-
 TABLES["idle"] = [
     Benchmark("idle --seconds 10", runs=3, rows=[
         Row("Active node, % of a core", "active node, CPU", "≤ 1", LINUX_PAIR, headline="Idle CPU use, % of a core"),
         Row("Standby, % of a core", "standby node, CPU", "≤ 1", LINUX_PAIR),
         Row("Active node, MiB", "active node, memory", "≤ 100", LINUX_PAIR, headline="Idle memory, MiB"),
         Row("Standby, MiB", "standby node, memory", "≤ 100", LINUX_PAIR),
-    ]),
-]
-
-TABLES["replication"] = [
-    Benchmark("replication", runs=2, rows=[
-        Row("Sustained sessions/s", "sessions/s that *", "≥ 100,000", "conntrackd"),
-        Row("Lag at that rate, p99, ms", "sessions/s that *", "≤ 50", keys=details("best.lag.p99_ms")),
-        Row("Sustained sessions/s with real packets", "sessions/s opened *", "≥ 100,000", "conntrackd"),
-        Row("Witness traffic, kbit/s", "kbit/s * highest rate", "≤ 1,000"),
-        Row("Witness memory, MiB", "MiB of memory of the witness*", "≤ 100"),
-        Row("Process memory per session, bytes", "bytes of memory *", "≤ 512"),
-        Row("Resync of a million sessions, s", "seconds until *", "≤ 20"),
-        Row("Packets lost meanwhile, %", "percent of *", "≤ 1"),
-    ]),
-    Benchmark("raft --seconds 3", runs=2, rows=[
-        Row("Control commits/s, 256 in flight", "durable *", "≥ 2,000", "`fdatasync` calls", ("ours", "ceiling.fdatasync_per_second")),
-        Row("Commit p99 at 100/s, ms", "p99 *", "≤ 20"),
-    ]),
-]
-
-TABLES["link-and-leader-loss"] = [
-    Benchmark("links --cuts 6", [Row("Slowest commit while a link fails, ms", "*", "≤ 150", "Both links up", details("during_ms.*", "before_ms.*"))]),
-    Benchmark("elections --kills 10", [
-        Row("Kill to new leader, ms", "election, *", "≤ 1,000", keys=details("kills.*.election_ms")),
-        Row("Kill to next commit, ms", "election, *", keys=details("kills.*.first_commit_ms")),
-    ]),
-]
-
-TABLES["routing-table"] = [
-    Benchmark("fib --storm 10", runs=2, rows=[
-        Row("Load on the active node, s", "loaded, s", "≤ 15", "Linux by netlink"),
-        Row("Load on the standby, s", "on the standby, s", "≤ 20"),
-        Row("Next-hop changes, thousands/s", "updates, *", "≥ 100"),
-        Row("IPv4 lookups, millions/s", "IPv4 lookups*", "≥ 20", "`prefix-trie`"),
-        Row("IPv6 lookups, millions/s", "IPv6 lookups*", "≥ 20", "`prefix-trie`"),
-        Row("Probe p99 while routes flap, ms", "p99 *", "≤ 2×", "No flaps"),
-        Row("Probes lost", "probes lost", "≤ 0"),
-        Row("Memory of the active node, MiB", "loaded, s", keys=("ceiling.memory_mib.0", "")),
-        Row("Memory of the standby, MiB", "loaded, s", keys=("ceiling.memory_mib.1", "")),
     ]),
 ]
 
@@ -251,32 +204,8 @@ TABLES["peering"] = [
         Row("Encrypted iperf3 on both cores, Mbit/s", "encrypted iperf3, Mbit/s", "≥ 2×", "wireguard-go", ROUNDS),
         Row("The same with TSO at the hub, Mbit/s", "*, TSO at the hub, *", "≥ 2×", "wireguard-go", ROUNDS),
     ]),
-    Benchmark("svr --part forgery --part idle-peers --part recovery", runs=2, rows=[
-        Row("100,000 forged requests/s, % of the forwarding core", "forged requests", "≤ 10"),
-        Row("The same, % of the session processor's core", "forged requests", keys=details("processor_percent")),
-        Row("Hub with 200 idle peers, % of a core", "a hub with *", "≤ 10"),
+    Benchmark("svr --part recovery", runs=2, rows=[
         Row("Hub restart, `packet-based`: median session, ms", "* the hub restarts, packet-based", "≤ 50"),
         Row("Hub restart, `inactivity-based`: last download, ms", "* the hub restarts, inactivity-based", "≤ 1,500", keys=details("resumed_worst_ms")),
-    ]),
-]
-
-TABLES["management"] = [
-    Benchmark("management", runs=2, rows=[
-        Row("Validate on both nodes, ms", "* lines checked *", "≤ 300"),
-        Row("Commit and apply on both, ms", "committed and applied *", "≤ 1,000"),
-        Row("Commit one line among 10,000 services, ms", "one line committed *", "≤ 500"),
-        Row("One node's history on disk, MiB", "* on the disk, *", "≤ 2,048"),
-        Row("CPU time per sample, ms", "one sample *", "≤ 250"),
-        Row("Read one series, cold cache, ms", "one series *", "≤ 50"),
-    ]),
-]
-
-TABLES["api"] = [
-    Benchmark("api --reconnects 3000 --rounds 3 --bursts 20", runs=2, rows=[
-        Row("Forwarding slowdown by steady recoveries, %", "steady bursts cost *", "≤ 3"),
-        Row("The same by bursts of recoveries, %", "storms cost *", "≤ 3"),
-        Row("The same by all clients, against paused ones, %", "the rounds cost *", "≤ 3"),
-        Row("Memory growth, MiB", "the node grows *", "≤ 16"),
-        Row("Slowest pong, including a pause of 0.2 s, ms", "a good client *", "≤ 1,000"),
     ]),
 ]

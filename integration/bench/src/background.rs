@@ -95,17 +95,6 @@ impl BackgroundSessions {
         Ok(())
     }
 
-    /// Sends the next `packets` datagrams at `rate` per second, cycling through the sessions. With enough sessions,
-    /// each has expired before its next turn, so that every datagram opens a new one.
-    pub(super) fn send_next_datagrams(
-        &mut self,
-        packets: u32,
-        rate: f64,
-        clock: Clock,
-    ) -> anyhow::Result<()> {
-        self.frame_source.send_paced(packets, rate, clock)
-    }
-
     /// Sends one datagram for each background session. The first call sends three, in case a busy router drops some.
     pub(super) fn send_keepalive_per_session(
         &mut self,

@@ -54,13 +54,13 @@ Examples:
   tandem lab bench bgp-takeover
   tandem lab bench bgp-takeover --routes 100000 --json"
 )]
-pub struct BgpTakeoverArgs {
+pub(crate) struct BgpTakeoverArgs {
     /// Number of IPv6 routes.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=2_000_000))]
-    pub routes: u32,
+    pub(crate) routes: u32,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.
@@ -143,7 +143,7 @@ fn start_bird_and_pair(routes: u32, sandbox: &Sandbox, clock: Clock) -> Result<(
     };
     let (network, directory) = (PairNetwork::build()?, sandbox.directory());
     let bird = start_bird(&network, directory, routes)?;
-    let program = sandbox.current_executable();
+    let program = sandbox.program();
     let mut cluster = Cluster::create_without_starting(network, program, directory, files)?;
     for member in Member::ALL {
         cluster.start(member)?;

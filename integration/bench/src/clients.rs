@@ -42,7 +42,7 @@ Examples:
   tandem lab bench clients
   tandem lab bench clients --links offloads --seconds 5 --json
   tandem lab bench clients --workloads new-connections,short-connection")]
-pub struct ClientsArgs {
+pub(crate) struct ClientsArgs {
     /// Link setups to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [LinkOffloadMode::Offloads, LinkOffloadMode::Mtu])]
     links: Vec<LinkOffloadMode>,
@@ -51,13 +51,13 @@ pub struct ClientsArgs {
     workloads: Vec<Workload>,
     /// Duration of each run.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Runs per workload and router. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]

@@ -43,16 +43,16 @@ Examples:
   tandem lab bench idle
   tandem lab bench idle --seconds 60 --json
   tandem lab bench idle --commits")]
-pub struct IdleArgs {
+pub(crate) struct IdleArgs {
     /// Duration of the measurement.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=3_600))]
-    pub seconds: u16,
+    pub(crate) seconds: u16,
     /// Then commit 1,000 changes of DHCP and DNS settings, and report resident memory. Needs dnsmasq.
     #[arg(long)]
-    pub commits: bool,
+    pub(crate) commits: bool,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.

@@ -42,22 +42,22 @@ Needs root.
 Examples:
   tandem lab bench large-site
   tandem lab bench large-site --vlans 50 --advertisement-interval 1000 --json")]
-pub struct LargeSiteArgs {
+pub(crate) struct LargeSiteArgs {
     /// Number of VLANs on the LAN device.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
-    pub vlans: u8,
+    pub(crate) vlans: u8,
     /// Number of forwarded TCP ports of the WAN address.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=5_000))]
-    pub port_forwards: u16,
+    pub(crate) port_forwards: u16,
     /// Node failures per configuration. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Interval of VRRP advertisements.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=2_000))]
-    pub advertisement_interval: u16,
+    pub(crate) advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.

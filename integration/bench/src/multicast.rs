@@ -39,13 +39,13 @@ config authority router pair routing default-instance igmp interface a wan upstr
 Examples:
   tandem lab bench multicast
   tandem lab bench multicast --rounds 9 --json")]
-pub struct MulticastArgs {
+pub(crate) struct MulticastArgs {
     /// Number of node failures.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=20))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 pub(crate) fn run(args: &MulticastArgs) -> ExitCode {

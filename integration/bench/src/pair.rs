@@ -102,7 +102,7 @@ pub(super) fn start_tandem_with_config(
 ) -> anyhow::Result<Testbed> {
     let mut cluster = Cluster::create_without_starting(
         network,
-        sandbox.current_executable(),
+        sandbox.program(),
         sandbox.directory(),
         |member, home| {
             let mut files = files::member_files(member, home, options);

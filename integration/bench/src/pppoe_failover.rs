@@ -39,16 +39,16 @@ const LATE_REPLY_WAIT: Duration = Duration::from_millis(250);
 Examples:
   tandem lab bench pppoe-failover
   tandem lab bench pppoe-failover --rounds 21 --json")]
-pub struct PppoeFailoverArgs {
+pub(crate) struct PppoeFailoverArgs {
     /// Node failures per kind of uplink.
     #[arg(long, value_name = "N", default_value_t = 11, value_parser = clap::value_parser!(u8).range(1..=50))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Interval of VRRP advertisements.
     #[arg(long, value_name = "MS", default_value_t = DEFAULT_ADVERT_INTERVAL_MS, value_parser = clap::value_parser!(u16).range(10..=2_000))]
-    pub advertisement_interval: u16,
+    pub(crate) advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.

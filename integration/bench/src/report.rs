@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Table format.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
-pub enum TableFormat {
+pub(crate) enum TableFormat {
     /// Plain text for a terminal.
     #[default]
     Text,
@@ -105,9 +105,19 @@ pub(super) fn print_verdicts_and_json(
 pub(super) fn json_report(bench: &str, unit: &str, cases: &[BenchCase], ceiling: &Value) -> Value {
     json!({
         "bench": bench, "unit": unit, "cases": cases, "machine": read_machine_info(), "ceiling": ceiling,
-        "profile": env!("TANDEM_PROFILE"),
+        "profile": measured_profile(),
         "pass": cases.iter().map(|case| case.pass).collect::<Option<Vec<_>>>().map(|all| all.iter().all(|pass| *pass)),
     })
+}
+
+/// The build profile of the binary under test, which is known only for the one that was built beside this program.
+fn measured_profile() -> &'static str {
+    let sibling = std::env::current_exe().map(|this| this.with_file_name("tandem"));
+    let program = std::env::var_os(lab::sandbox::PROGRAM_ENV_VAR);
+    match (sibling, program) {
+        (Ok(sibling), Some(program)) if sibling == program => env!("TANDEM_PROFILE"),
+        _ => "unknown",
+    }
 }
 
 /// Prints whether each case met its target, and returns whether all did.

@@ -22,27 +22,27 @@ use lab::progress::Progress;
 Examples:
   tandem lab sim --seeds 500
   tandem lab sim --seeds 1 --first-seed 4711 --topology pair --trace")]
-pub struct SimArgs {
+pub(crate) struct SimArgs {
     /// Runs per topology, each with its own seed.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
-    pub seeds: u64,
+    pub(crate) seeds: u64,
     /// The first seed.
     #[arg(long, value_name = "SEED", default_value_t = 1)]
-    pub first_seed: u64,
+    pub(crate) first_seed: u64,
     /// Topology to simulate.
     #[arg(long, value_enum, default_value_t = TopologyChoice::All)]
-    pub topology: TopologyChoice,
+    pub(crate) topology: TopologyChoice,
     /// Print the event trace of the first run.
     #[arg(long)]
-    pub trace: bool,
+    pub(crate) trace: bool,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Simulated cluster topology.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum TopologyChoice {
+pub(crate) enum TopologyChoice {
     /// Two nodes and a witness.
     PairWitness,
     /// Two nodes without a witness; a quorum needs both.
@@ -71,7 +71,7 @@ impl TopologyChoice {
 }
 
 /// Runs the simulations and prints the results. Fails if an invariant was violated.
-pub fn run(args: &SimArgs) -> ExitCode {
+pub(crate) fn run(args: &SimArgs) -> ExitCode {
     match run_seeds_and_report(args) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

@@ -64,22 +64,22 @@ Examples:
   tandem lab bench switchover
   tandem lab bench switchover --rounds 4 --connections 200 --only ours --json"
 )]
-pub struct SwitchoverArgs {
+pub(crate) struct SwitchoverArgs {
     /// Switchovers of each side and address family.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// TCP connections through the router that exchange data up to twice a second.
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
-    pub connections: u32,
+    pub(crate) connections: u32,
     /// Interval of VRRP advertisements in milliseconds, for both.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
-    pub advertisement_interval: u16,
+    pub(crate) advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Measure one side only.
     #[arg(long, value_enum)]
-    pub only: Option<Implementation>,
+    pub(crate) only: Option<Implementation>,
 }
 
 /// The packet loss, reordering and TCP impact of one switchover.
@@ -123,7 +123,7 @@ impl fmt::Display for SwitchoverImpact {
 }
 
 /// Runs the switchover benchmark. Must be called before the process starts any thread.
-pub fn run(args: &SwitchoverArgs) -> ExitCode {
+pub(crate) fn run(args: &SwitchoverArgs) -> ExitCode {
     let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()

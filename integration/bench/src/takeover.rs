@@ -13,8 +13,8 @@ use super::failover::trial::{
     RoundResult, TrialParameters, all_tcp_survived, results_table, run_trial, v4_outages_ms,
 };
 use super::failover::{Implementation, Scenario};
+use super::peer::read_nf_conntrack_max;
 use super::peer::{self, KeepalivedPair};
-use super::replication::read_nf_conntrack_max;
 use super::report::{self, BenchCase, TableFormat, json_report, median};
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
@@ -42,32 +42,32 @@ If nf_conntrack_max is too low for its sessions, the command prints the required
 Examples:
   tandem lab bench takeover-at-scale
   tandem lab bench takeover-at-scale --only ours --sessions 100000 --rounds 1 --json")]
-pub struct TakeoverArgs {
+pub(crate) struct TakeoverArgs {
     /// Sessions that both nodes hold.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
-    pub sessions: u32,
+    pub(crate) sessions: u32,
     /// Sessions of keepalived and conntrackd.
     #[arg(long, value_name = "N", default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
-    pub peer_sessions: u32,
+    pub(crate) peer_sessions: u32,
     /// TCP connections through the router that exchange data all the time.
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
-    pub connections: u32,
+    pub(crate) connections: u32,
     /// Number of Tandem failovers.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
+    pub(crate) table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Measure one side only.
     #[arg(long, value_enum)]
-    pub only: Option<Implementation>,
+    pub(crate) only: Option<Implementation>,
 }
 
 /// Runs the benchmark of failover at scale. Must be called before the process starts any thread.
-pub fn run(args: &TakeoverArgs) -> ExitCode {
+pub(crate) fn run(args: &TakeoverArgs) -> ExitCode {
     let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()

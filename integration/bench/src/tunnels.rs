@@ -56,7 +56,7 @@ Needs root.
 Examples:
   tandem lab bench tunnels
   tandem lab bench tunnels --protocols wireguard --measure outage --peers 50 --json")]
-pub struct TunnelsArgs {
+pub(crate) struct TunnelsArgs {
     /// VPN protocols to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Protocol::Wireguard, Protocol::Ipsec])]
     protocols: Vec<Protocol>,
@@ -65,16 +65,16 @@ pub struct TunnelsArgs {
     measure: Vec<Measurement>,
     /// WireGuard peers during the node failures.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
-    pub peers: u8,
+    pub(crate) peers: u8,
     /// Duration of each transfer.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Transfers per direction and router, and node failures. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]

@@ -6,6 +6,7 @@
 //! exits.
 
 pub mod cluster;
+pub mod command;
 pub mod delay_line;
 pub mod demo;
 pub mod failure;

@@ -35,6 +35,7 @@ fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result
         )?;
     }
     let mut missing = missing_golden_lines("interface-*.txt", &items)?;
+    missing.retain(|item| !item.strip_prefix("command ").is_some_and(is_in_lab_binary));
     // The help text does not list hidden aliases, but the parser accepts them.
     missing.retain(|item| {
         item.strip_prefix("command ")
@@ -42,6 +43,11 @@ fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result
     });
     ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
     Ok(())
+}
+
+/// Whether `tandem-lab` parses the command `line`. Its own tests check those commands.
+fn is_in_lab_binary(line: &str) -> bool {
+    line.starts_with("tandem lab bench") || line.starts_with("tandem lab sim")
 }
 
 fn help_text(line: &str) -> Result<String> {
@@ -55,6 +61,9 @@ fn help_text(line: &str) -> Result<String> {
 
 fn collect_cli_items(line: &str, items: &mut PublicInterfaceNames) -> Result<()> {
     items.insert(format!("command {line}"));
+    if is_in_lab_binary(line) {
+        return Ok(());
+    }
     for section in help_text(line)?.split("\n\n") {
         let rows = section
             .lines()

@@ -1,25 +1,22 @@
 //! Heartbeats and Raft continue while at least one HA link works.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::{DirectLink, LinkFault};
-use lab::operator::{CommandClient, CommitOutcome};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
-use runtime::Clock;
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
+use crate::commit_load::{CommitLoad, CommitTotals, with_election_timeout};
+use crate::quiet_machine;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -36,8 +33,9 @@ pub(crate) const CASES: &[Case] = &[
         .run_alone(),
 ];
 
-/// The longest acceptable commit on a machine that is busy with other tests. `tandem lab bench links` measures it on an
-/// idle one.
+/// The election timeout on a quiet machine, where no commit may take as long.
+const SHORT_ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
+/// The longest acceptable commit on a machine that is busy with other tests.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
@@ -108,7 +106,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         rewrite_generated_file: &with_four_ha_links,
         ..PairOptions::default()
     };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, &quiet_machine::program(), files)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     for link in EXTRA_HA_LINK_NUMBERS {
         let device = format!("ha{link}");
@@ -130,7 +128,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     let active = pair.wait_until_ready()?;
     wait_for_link_states(&pair, ["up"; 4])?;
     let mut load = TrafficLoad::start(&pair, 20)?;
-    let commits = CommitLoad::start(&pair)?;
+    let commits = CommitLoad::start(&pair, 1)?;
     let standby = active.other();
 
     // The last remaining link is one that no connection used at the start.
@@ -138,7 +136,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
     let mut states = ["down", "up", "up", "up"];
     for next in ["ha1", "ha2", ""] {
-        commits.wait_for_progress()?;
+        commits.wait_for_commits(10)?;
         load.open_connections(&pair, 10)?;
         pair.wait_for_replication(load.session_count())?;
         wait_for_link_states(&pair, states)?;
@@ -153,11 +151,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         }
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
-    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
-    ensure!(
-        slowest < MAX_COMMIT_TIME,
-        "one of {done} commits took {slowest:?}"
-    );
+    check_commits(&pair, commits)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -228,33 +222,40 @@ fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
 
 fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<()> {
     let files = PairOptions {
-        rewrite_generated_file: &with_raft_on_both_links,
+        rewrite_generated_file: &|name, text| {
+            let text = with_raft_on_both_links(name, text);
+            quiet_machine::choose(
+                with_election_timeout(SHORT_ELECTION_TIMEOUT, name, &text),
+                text,
+            )
+        },
         vrrp_interval_ms,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    let standby = active.other();
+    let (pair, active) = Pair::start_all(sandbox, &quiet_machine::program(), files)?;
     wait_for_link_states(&pair, ["up", "up"])?;
-    let commits = CommitLoad::start(&pair)?;
-    commits.wait_for_progress()?;
-    for _ in 0..2 {
-        let ha0 = &pair.network.node(standby).ha_switch_port;
-        pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
-        commits.wait_for_progress()?;
-        pair.network.restore(standby, ha0)?;
-        wait_for_link_states(&pair, ["up", "up"])?;
+    let commits = CommitLoad::start(&pair, 1)?;
+    commits.wait_for_commits(10)?;
+    let before = terms_and_epoch(&pair, active)?;
+    for side in [active.other(), active.other(), active] {
+        let ha0 = &pair.network.node(side).ha_switch_port;
+        pair.network.cut(side, ha0, LinkFault::SilentDrop)?;
+        commits.wait_for_commits(10)?;
+        pair.network.restore(side, ha0)?;
+        wait_for_heartbeats(&pair)?;
 
-        let wire = &pair.network.node(standby).host;
+        let wire = &pair.network.node(side).host;
         wire.apply(&[NetChange::Down("ha1")])?;
-        commits.wait_for_progress()?;
+        commits.wait_for_commits(10)?;
         wire.apply(&[NetChange::Up("ha1")])?;
-        wait_for_link_states(&pair, ["up", "up"])?;
+        wait_for_heartbeats(&pair)?;
     }
-    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
+    let after = terms_and_epoch(&pair, active)?;
     ensure!(
-        slowest < MAX_COMMIT_TIME,
-        "one of {done} commits took {slowest:?}"
+        after == before,
+        "terms and epoch {before:?} became {after:?}"
     );
+    check_commits(&pair, commits)?;
     // Heartbeats must have moved the connections; their own timers take ten times as long.
     let logs = Side::BOTH
         .map(|side| pair.log_tail(Member::Node(side), 100_000))
@@ -266,89 +267,43 @@ fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> R
     Ok(())
 }
 
-/// A thread per node that commits configurations continuously, and fails on an unknown or failed outcome.
-struct CommitLoad {
-    stop_with_count_and_max_latency: Arc<AtomicBool>,
-    commit_counts: [Arc<AtomicU64>; 2],
-    threads: Vec<JoinHandle<Result<Duration>>>,
+/// Checks that no commit failed or waited for an election.
+fn check_commits(pair: &Pair, commits: CommitLoad) -> Result<()> {
+    let CommitTotals {
+        summary,
+        failed,
+        slowest,
+    } = commits.stop_and_check(pair)?;
+    ensure!(
+        failed + summary.unknown_outcome_commits == 0,
+        "{failed} commits failed: {summary:?}"
+    );
+    ensure!(
+        slowest < quiet_machine::choose(SHORT_ELECTION_TIMEOUT, MAX_COMMIT_TIME),
+        "one commit took {slowest:?}: {summary:?}"
+    );
+    Ok(())
 }
 
-impl CommitLoad {
-    fn start(pair: &Pair) -> Result<Self> {
-        let mut commits = Self {
-            stop_with_count_and_max_latency: Arc::default(),
-            commit_counts: Default::default(),
-            threads: Vec::new(),
-        };
-        let clock = Clock::start();
-        for (side, done) in Side::BOTH.into_iter().zip(&commits.commit_counts) {
-            let operator = CommandClient::new(TANDEM_BINARY.as_ref(), &pair.api_socket(side));
-            let text = operator.running_config()?.text;
-            let file = pair.directory().join(format!("operator-{}", side.name()));
-            let (stop, done) = (
-                Arc::clone(&commits.stop_with_count_and_max_latency),
-                Arc::clone(done),
-            );
-            commits.threads.push(std::thread::spawn(move || {
-                let (mut base, mut slowest) = (operator.running_config()?.revision, Duration::ZERO);
-                while !stop.load(Ordering::Relaxed) {
-                    std::fs::write(&file, format!("{text}# {} after {base}\n", side.name()))?;
-                    let started = clock.now();
-                    let outcome = operator.commit(&file, base)?;
-                    slowest = slowest.max(clock.now() - started);
-                    base = match outcome {
-                        CommitOutcome::Committed { revision, .. } => {
-                            done.fetch_add(1, Ordering::Relaxed);
-                            revision
-                        }
-                        // The other node's commit came first.
-                        CommitOutcome::Stale { revision, .. } => revision,
-                        CommitOutcome::Unknown | CommitOutcome::Failed(_) => {
-                            bail!("node {}: {outcome:?}", side.name())
-                        }
-                    };
-                }
-                Ok(slowest)
-            }));
+/// Waits until both nodes receive heartbeats on both HA links. A restored link needs a second if an ARP request was
+/// lost, although it may never have been declared down.
+fn wait_for_heartbeats(pair: &Pair) -> Result<()> {
+    for side in Side::BOTH {
+        for link in ["/links/0/heard", "/links/1/heard"] {
+            let heard = || anyhow::Ok(pair.show(side, "ha links")?.pointer(link).cloned());
+            let before = heard()?;
+            wait::until_true("a heartbeat", || Ok(heard()? != before))?;
         }
-        Ok(commits)
     }
+    wait_for_link_states(pair, ["up", "up"])
+}
 
-    /// Waits until each node has made ten more commits.
-    fn wait_for_progress(&self) -> Result<()> {
-        let count = || {
-            self.commit_counts
-                .each_ref()
-                .map(|done| done.load(Ordering::Relaxed))
-        };
-        let before = count();
-        wait::until_true("commits at both nodes", || {
-            let is_over = self.threads.iter().any(JoinHandle::is_finished);
-            Ok(is_over
-                || count()
-                    .iter()
-                    .zip(before)
-                    .all(|(now, before)| *now >= before + 10))
-        })
-    }
-
-    /// Stops committing, and returns the number of commits and the longest latency.
-    fn stop_with_count_and_max_latency(self) -> Result<(u64, Duration)> {
-        self.stop_with_count_and_max_latency
-            .store(true, Ordering::Relaxed);
-        let mut slowest = Duration::ZERO;
-        for operator in self.threads {
-            let took = operator
-                .join()
-                .map_err(|_| anyhow!("an operator's thread broke"))??;
-            slowest = slowest.max(took);
-        }
-        let done = self
-            .commit_counts
-            .iter()
-            .map(|done| done.load(Ordering::Relaxed));
-        Ok((done.sum(), slowest))
-    }
+/// The Raft terms and the epoch, which change with every election or takeover.
+fn terms_and_epoch(pair: &Pair, side: Side) -> Result<(Vec<u64>, String)> {
+    let reply = pair.show(side, "cluster")?;
+    let groups = reply.get("groups").and_then(Value::as_array);
+    let terms = groups.and_then(|all| all.iter().map(|it| it.get("term")?.as_u64()).collect());
+    Ok((terms.context("no terms")?, pair.ha_status(side)?.epoch))
 }
 
 /// Edits `node.toml` so that both nodes listen for Raft on both HA links.

@@ -5,7 +5,9 @@ mod address_sets;
 mod addresses;
 mod automatic_quorum;
 mod backup;
+mod churn;
 mod command_line;
+mod commit_load;
 mod conditions;
 mod configure;
 mod detection;
@@ -29,6 +31,7 @@ mod icmp_errors;
 mod idle;
 mod interface;
 mod invalid_requests;
+mod lab_binary;
 mod large_configs;
 mod links;
 mod management;
@@ -37,6 +40,7 @@ mod membership;
 mod not_a_file;
 mod operator;
 mod processors;
+mod quiet_machine;
 mod robustness;
 mod routes;
 mod setup;
@@ -64,6 +68,7 @@ const SUITES: &[Suite] = &[
     ("address_sets", address_sets::CASES),
     ("addresses", addresses::CASES),
     ("backup", backup::CASES),
+    ("churn", churn::CASES),
     ("command_line", command_line::CASES),
     ("conditions", conditions::CASES),
     ("configure", configure::CASES),
@@ -90,6 +95,7 @@ const SUITES: &[Suite] = &[
     ("icmp_errors", icmp_errors::CASES),
     ("idle", idle::CASES),
     ("interface", interface::CASES),
+    ("lab_binary", lab_binary::CASES),
     ("links", links::CASES),
     ("management", management::CASES),
     ("members", members::CASES),

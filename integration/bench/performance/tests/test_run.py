@@ -21,6 +21,7 @@ TABLES = {
 # Like a benchmark that misses a target, it exits with status 1.
 PROGRAM = """#!/bin/sh
 [ "$1" = --version ] && echo 'tandem 1.2.3 (0123abcd)' && exit
+[ "$1" = bench ] && [ "$TANDEM_PROGRAM" = "$0" ] || exit 2
 echo progress; head -n 1 reports; sed -i 1d reports; exit 1
 """
 ERROR = {"error": {"what": "the lab failed", "exit": 1}}
@@ -47,7 +48,7 @@ class RunTest(unittest.TestCase):
         """Expects the command to use exactly these reports, and returns the page."""
         queue = self.root / "reports"
         queue.write_text("".join(json.dumps(it) + "\n" for it in reports))
-        command = [sys.executable, self.scripts / "run.py", "--program", "tandem", "--results", "results", *arguments.split()]
+        command = [sys.executable, self.scripts / "run.py", "--program", "tandem", "--lab", "tandem", "--results", "results", *arguments.split()]
         process = subprocess.run(command, cwd=self.root, capture_output=True, text=True, check=False)
         self.assertNotIn("Traceback", process.stderr)
         self.assertEqual((process.returncode, queue.read_text()), (status, ""), process.stderr)

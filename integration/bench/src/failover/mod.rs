@@ -23,7 +23,7 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::{PairNetwork, SiteOptions};
 
-pub use self::scenario::Scenario;
+pub(crate) use self::scenario::Scenario;
 use self::trial::{
     RoundResult, TrialParameters, all_tcp_survived, append_trial_results, max_value,
     median_return_delay_ms, median_takeover_ms, results_table, run_trial, v4_outages_ms,
@@ -57,41 +57,41 @@ Examples:
   tandem lab bench failover --scenario random --rounds 100 --seed 7"
 )]
 #[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
-pub struct FailoverArgs {
+pub(crate) struct FailoverArgs {
     /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
-    pub scenario: Vec<Scenario>,
+    pub(crate) scenario: Vec<Scenario>,
     /// Run all scenarios in turn.
     #[arg(long, conflicts_with = "scenario")]
-    pub every_scenario: bool,
+    pub(crate) every_scenario: bool,
     /// Rounds per scenario and implementation.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Seed of the first random fault sequence. Each round uses the next seed.
     #[arg(long, value_name = "N", default_value_t = 1)]
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// TCP connections through the router.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
-    pub connections: u32,
+    pub(crate) connections: u32,
     /// Interval of VRRP advertisements in milliseconds, for both implementations.
     #[arg(long, value_name = "MS", default_value_t = 10, default_value_if("default_timers", "true", "1000"), value_parser = clap::value_parser!(u16).range(10..=40_950))]
-    pub advertisement_interval: u16,
+    pub(crate) advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Flood unknown unicast to the routers. A Linux standby then forwards before it has taken over; by default Tandem drops these frames, as RFC 9568 requires.
     #[arg(long)]
-    pub flooding: bool,
+    pub(crate) flooding: bool,
     /// Set Tandem's forward-flooded, with --flooding. Its outage must then not exceed the peer's.
     #[arg(long, value_name = "MODE", requires = "flooding", value_parser = ["suspect", "always"])]
-    pub forward_flooded: Option<String>,
+    pub(crate) forward_flooded: Option<String>,
     /// Use the default advertisement interval of both implementations, 1 s. Tandem's outage and takeover after a node
     /// failure must then take at most 50 ms.
     #[arg(long, conflicts_with = "advertisement_interval")]
-    pub default_timers: bool,
+    pub(crate) default_timers: bool,
     /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
-    pub only: Option<Implementation>,
+    pub(crate) only: Option<Implementation>,
 }
 
 impl FailoverArgs {
@@ -142,7 +142,7 @@ impl FailoverArgs {
 
 /// Implementation under test.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Implementation {
+pub(crate) enum Implementation {
     /// Tandem.
     Ours,
     /// keepalived with conntrackd.
@@ -171,7 +171,7 @@ impl ScenarioResults {
 }
 
 /// Runs the failover comparison of Tandem with keepalived. Must be called before the process starts any thread.
-pub fn run(args: &FailoverArgs) -> ExitCode {
+pub(crate) fn run(args: &FailoverArgs) -> ExitCode {
     let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()

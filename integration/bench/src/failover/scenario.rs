@@ -29,7 +29,7 @@ const DOUBLE_FAILURE_GAP: Duration = Duration::from_secs(1);
 
 /// A fault scenario.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Scenario {
+pub(crate) enum Scenario {
     /// The active router dies with all its links.
     Node,
     /// The active router's processes are killed. Its kernel and its links stay up.

@@ -1,7 +1,9 @@
 //! Adds conntrackd and a standby to the Linux router of the session setup benchmark.
 
-use std::path::PathBuf;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use lab::host::{Host, NetChange};
@@ -12,15 +14,14 @@ use lab::topology::pair_witness::ip_prefix;
 use super::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use crate::peer::{program_path, run_for_stdout};
-use crate::replication::conntrackd::{
-    CONNTRACKD_CONNECT_WAIT, CacheMode, conntrackd_conf, ha_address, parse_external_cache_size,
-};
 
 pub(super) const CONNTRACKD_LABEL: &str = "conntrack + NAT + conntrackd";
 
 /// Size of conntrackd's netlink buffer. It holds the events of a whole run, because the kernel opens sessions faster
 /// than conntrackd reads them.
 const NETLINK_BUFFER_BYTES: u32 = 1_000_000_000;
+/// Time allowed for the two daemons to connect.
+const CONNTRACKD_CONNECT_WAIT: Duration = Duration::from_secs(1);
 
 /// The conntrackd processes of the Linux router and its standby, which are killed on drop.
 pub(super) struct Conntrackd {
@@ -49,10 +50,7 @@ impl Conntrackd {
                 std::fs::remove_dir_all(&home)?;
             }
             std::fs::create_dir(&home)?;
-            std::fs::write(
-                file(number),
-                conntrackd_conf(&home, number, CacheMode::Cache, NETLINK_BUFFER_BYTES),
-            )?;
+            std::fs::write(file(number), conntrackd_conf(&home, number))?;
             let mut command = Command::new(program_path("conntrackd")?);
             command.arg("-C").arg(file(number));
             pin_to_core(core)?;
@@ -90,4 +88,70 @@ impl Conntrackd {
             &["-C", file, "-s"],
         )?)
     }
+}
+
+/// The size of the external cache in the output of `conntrackd -s`.
+fn parse_external_cache_size(statistics: &str) -> Result<u64> {
+    let (_, external) = statistics
+        .split_once("cache external")
+        .context("conntrackd has no external cache")?;
+    let line = external
+        .lines()
+        .find(|line| line.contains("current active"));
+    let count = line.and_then(|line| line.split_whitespace().last());
+    Ok(count
+        .context("conntrackd did not report the cache size")?
+        .parse()?)
+}
+
+const fn ha_address(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 19, 0, number)
+}
+
+/// Tables and buffers are sized for the offered load. The other settings match the failover benchmark.
+fn conntrackd_conf(home: &Path, number: u8) -> String {
+    let (local, remote) = (ha_address(number), ha_address(3 - number));
+    let home = home.display();
+    format!(
+        "Sync {{
+    Mode FTFW {{
+        ResendQueueSize 524288
+        ACKWindowSize 300
+        DisableExternalCache Off
+    }}
+    UDP {{
+        IPv4_address {local}
+        IPv4_Destination_Address {remote}
+        Port 3780
+        Interface ha0
+        SndSocketBuffer 16777216
+        RcvSocketBuffer 16777216
+        Checksum on
+    }}
+}}
+General {{
+    Systemd off
+    HashSize 262144
+    HashLimit 1048576
+    LogFile {home}/conntrackd.messages
+    LockFile {home}/conntrackd.lock
+    UNIX {{
+        Path {home}/conntrackd.ctl
+    }}
+    NetlinkBufferSize {NETLINK_BUFFER_BYTES}
+    NetlinkBufferSizeMaxGrowth {NETLINK_BUFFER_BYTES}
+    Filter From Userspace {{
+        Protocol Accept {{
+            TCP
+            UDP
+        }}
+        Address Ignore {{
+            IPv4_address 127.0.0.1
+            IPv4_address {local}
+            IPv4_address {remote}
+        }}
+    }}
+}}
+"
+    )
 }

@@ -45,16 +45,16 @@ Needs two cores.
 Examples:
   tandem lab bench dns
   tandem lab bench dns --rounds 5 --json")]
-pub struct DnsArgs {
+pub(crate) struct DnsArgs {
     /// Duration of each measurement.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Number of rounds. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.

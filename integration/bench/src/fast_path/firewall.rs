@@ -41,16 +41,16 @@ Needs root and two cores.
 
 Examples:
   tandem lab bench firewall --rounds 9 --json")]
-pub struct FirewallArgs {
+pub(crate) struct FirewallArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub sessions: u32,
+    pub(crate) sessions: u32,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.
@@ -147,7 +147,7 @@ fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result
     let running =
         RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), &lines)?;
     let observer = ShowClient::new(
-        sandbox.current_executable(),
+        sandbox.program(),
         &sandbox.directory().join("a/tandem.sock"),
     );
     let mut set = Value::Null;
@@ -231,7 +231,7 @@ fn measure_policy_diff_time(sandbox: &Sandbox, clock: Clock) -> Result<Duration>
             + &generate_rules(POLICY_DIFF_RULE_COUNT, Ipv4Addr::new(192, 0, 2, 0))?,
     )?;
     let start = clock.now();
-    let mut command = Command::new(sandbox.current_executable());
+    let mut command = Command::new(sandbox.program());
     let output = command
         .arg("validate")
         .arg(new)

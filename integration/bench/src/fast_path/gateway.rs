@@ -26,16 +26,16 @@ Needs root and two cores.
 Examples:
   tandem lab bench gateway
   tandem lab bench gateway --rounds 5 --json")]
-pub struct GatewayArgs {
+pub(crate) struct GatewayArgs {
     /// Duration of each measurement.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.

@@ -4,7 +4,6 @@
 //! The cost per packet is the core's time per packet minus the time to generate and count one without a
 //! router.
 
-pub(super) mod api;
 mod check;
 mod conntrackd;
 pub(super) mod datagram;
@@ -13,8 +12,6 @@ pub(super) mod dns;
 pub(super) mod firewall;
 mod first_packets;
 pub(super) mod gateway;
-mod interleave;
-pub(super) mod ports;
 mod rate;
 pub(super) mod records;
 mod routers;

@@ -31,16 +31,16 @@ Needs root and two cores. The whole node runs on one, and the collector on the o
 
 Examples:
   tandem lab bench session-records --rounds 9 --json")]
-pub struct SessionRecordsArgs {
+pub(crate) struct SessionRecordsArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub sessions: u32,
+    pub(crate) sessions: u32,
     /// Number of rounds. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. The process must not have started a thread.
@@ -102,7 +102,7 @@ fn start_exporting_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Resul
 /// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.
 fn check_export(sandbox: &Sandbox, sessions: u32) -> Result<()> {
     let observer = ShowClient::new(
-        sandbox.current_executable(),
+        sandbox.program(),
         &sandbox.directory().join("a/tandem.sock"),
     );
     let mut reply = Value::Null;

@@ -14,8 +14,8 @@ use crate::flowtable;
 use crate::forwarding::{
     GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node_with_config,
 };
+use crate::peer::read_nf_conntrack_max;
 use crate::peer::{check_programs, program_path, run_to_completion};
-use crate::replication::read_nf_conntrack_max;
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
 use lab::observe::ShowClient;
@@ -227,7 +227,7 @@ impl RunningRouter {
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
-            ShowClient::new(sandbox.current_executable(), &socket),
+            ShowClient::new(sandbox.program(), &socket),
         ))))
     }
 

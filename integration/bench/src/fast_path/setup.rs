@@ -41,19 +41,19 @@ Needs root, nftables, conntrackd and two cores.
 Examples:
   tandem lab bench session-setup
   tandem lab bench session-setup --sessions 100000 --json")]
-pub struct SessionSetupArgs {
+pub(crate) struct SessionSetupArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub sessions: u32,
+    pub(crate) sessions: u32,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
+    pub(crate) table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.

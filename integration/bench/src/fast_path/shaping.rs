@@ -44,19 +44,19 @@ Needs root, two cores, ip and tc (iproute2), and nft (nftables).
 
 Examples:
   tandem lab bench shaping --mbits 200 --json")]
-pub struct ShapingArgs {
+pub(crate) struct ShapingArgs {
     /// The rate of each direction, in Mbit/s.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(12..=800))]
-    pub mbits: u32,
+    pub(crate) mbits: u32,
     /// Duration of each measurement.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=30))]
-    pub seconds: u64,
+    pub(crate) seconds: u64,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub rounds: u8,
+    pub(crate) rounds: u8,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// One round's TCP payload as a share of the rate, and the round-trip time above its idle median.

@@ -103,7 +103,7 @@ fn start_node(
         }
         std::fs::write(home.join(file.name), file.text)?;
     }
-    let program = sandbox.current_executable();
+    let program = sandbox.program();
     let mut command = Command::new(program);
     command
         .args(["node", "--config"])

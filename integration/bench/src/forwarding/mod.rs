@@ -62,13 +62,13 @@ Examples:
   tandem lab bench forwarding --sessions 128,1000000 --frames 64,1500,imix
   tandem lab bench forwarding --families ipv6 --table markdown
   tandem lab bench forwarding --port raw --json")]
-pub struct ForwardingArgs {
+pub(crate) struct ForwardingArgs {
     /// Disable the fast path and use this packet I/O backend.
     #[arg(long, value_enum)]
-    pub port: Option<IoBackend>,
+    pub(crate) port: Option<IoBackend>,
     /// Session counts to measure in turn. With --port, only the first is used.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
-    pub sessions: Vec<u32>,
+    pub(crate) sessions: Vec<u32>,
     /// Frame size in bytes including the FCS, or `imix`: 64, 594 and 1518 bytes at 7:4:1. IPv6 test frames
     /// have at least 72 bytes.
     #[arg(
@@ -78,7 +78,7 @@ pub struct ForwardingArgs {
         default_value = "64",
         conflicts_with = "port"
     )]
-    pub frames: Vec<FrameSizes>,
+    pub(crate) frames: Vec<FrameSizes>,
     /// Address families to measure. Neither implementation translates IPv6.
     #[arg(
         long,
@@ -87,24 +87,24 @@ pub struct ForwardingArgs {
         default_value = "ipv4",
         conflicts_with = "port"
     )]
-    pub families: Vec<Family>,
+    pub(crate) families: Vec<Family>,
     /// XDP mode. The targets are set for native mode.
     #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
-    pub xdp: XdpAttachMode,
+    pub(crate) xdp: XdpAttachMode,
     /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
+    pub(crate) table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// Packet I/O backend.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum IoBackend {
+pub(crate) enum IoBackend {
     /// Packet sockets with batched system calls.
     Raw,
     /// The pnet library's sockets.
@@ -113,7 +113,7 @@ pub enum IoBackend {
 
 /// XDP attach mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum XdpAttachMode {
+pub(crate) enum XdpAttachMode {
     /// Native XDP.
     Driver,
     /// Generic XDP, as used when the driver lacks XDP support.
@@ -122,7 +122,7 @@ pub enum XdpAttachMode {
 
 /// Address family.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Family {
+pub(crate) enum Family {
     /// IPv4, with source NAT.
     Ipv4,
     /// IPv6, without NAT.
@@ -131,7 +131,7 @@ pub enum Family {
 
 /// Frame size, including the FCS.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum FrameSizes {
+pub(crate) enum FrameSizes {
     /// All frames have this size in bytes.
     Fixed([u16; 1]),
     /// The simple Internet mix (IMIX).
@@ -212,7 +212,7 @@ struct SlowPathResult {
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
-pub fn run(args: &ForwardingArgs) -> ExitCode {
+pub(crate) fn run(args: &ForwardingArgs) -> ExitCode {
     match args.port {
         None => super::fast_path::run(args),
         Some(port) => sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
@@ -284,7 +284,7 @@ pub(super) fn start_node_with_config(
         };
         std::fs::write(home.join(file.name), text)?;
     }
-    let mut command = Command::new(sandbox.current_executable());
+    let mut command = Command::new(sandbox.program());
     command
         .arg("node")
         .arg("--config")

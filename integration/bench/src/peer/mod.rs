@@ -428,3 +428,10 @@ pub(super) fn run_for_stdout(
     );
     Ok(text.into_owned())
 }
+
+/// The size limit of the kernel's conntrack table (`nf_conntrack_max`).
+pub(crate) fn read_nf_conntrack_max() -> anyhow::Result<u64> {
+    let text = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")
+        .context("the kernel tracks no connections")?;
+    Ok(text.trim().parse()?)
+}

@@ -38,7 +38,7 @@ pub(super) fn wait_for_ctrl_c(
         let socket = testbed.cluster.api_socket(Member::Node(side));
         println!(
             "  {} show ha --socket {}",
-            sandbox.current_executable().display(),
+            sandbox.program().display(),
             socket.display()
         );
     }
@@ -81,7 +81,7 @@ pub(super) fn enable_api(
             side.switched_ha_address()
         )
     };
-    let mut shell = Command::new(sandbox.current_executable());
+    let mut shell = Command::new(sandbox.program());
     shell
         .arg("shell")
         .arg("--socket")

@@ -71,7 +71,7 @@ impl Testbed {
         }
         let mut cluster = Cluster::create_without_starting(
             network,
-            sandbox.current_executable(),
+            sandbox.program(),
             sandbox.directory(),
             files,
         )?;
@@ -103,7 +103,7 @@ impl Testbed {
         };
         let mut cluster = Cluster::create_without_starting(
             network,
-            sandbox.current_executable(),
+            sandbox.program(),
             sandbox.directory(),
             files,
         )?;

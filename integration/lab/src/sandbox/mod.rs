@@ -32,6 +32,8 @@ use supervise::supervise;
 /// Exit code of a command that failed with an error.
 const EXIT_FAILED: u8 = 1;
 
+/// The environment variable that names the `tandem` binary under test.
+pub const PROGRAM_ENV_VAR: &str = "TANDEM_PROGRAM";
 const SANDBOX_STAGE_ENV_VAR: &str = "TANDEM_LAB_STAGE";
 const RUN_DIRECTORY_ENV_VAR: &str = "TANDEM_LAB_DIRECTORY";
 const LAUNCHER_PID_ENV_VAR: &str = "TANDEM_LAB_OUTER";
@@ -54,6 +56,7 @@ pub enum EnterOutcome {
 pub struct Sandbox {
     directory: PathBuf,
     current_executable: PathBuf,
+    program: PathBuf,
     outer_pid: String,
     user_namespace: UserNamespaceMode,
 }
@@ -76,6 +79,11 @@ impl Sandbox {
     /// The path of the running executable, for starting more instances of it.
     pub fn current_executable(&self) -> &Path {
         &self.current_executable
+    }
+
+    /// The `tandem` binary under test: `TANDEM_PROGRAM`, or else the running executable.
+    pub fn program(&self) -> &Path {
+        &self.program
     }
 
     /// The `nsenter` command that enters, from the host, the network namespace mounted at `file` in the sandbox.
@@ -152,6 +160,8 @@ fn sandbox_from_env() -> Result<Sandbox, SandboxError> {
     };
     Ok(Sandbox {
         directory,
+        program: std::env::var_os(PROGRAM_ENV_VAR)
+            .map_or(current_executable.clone(), PathBuf::from),
         current_executable,
         outer_pid,
         user_namespace,

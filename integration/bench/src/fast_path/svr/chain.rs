@@ -70,7 +70,7 @@ impl RouterChain {
                 host_number,
                 edge_interface,
                 directory: sandbox.directory().join(name),
-                program: sandbox.current_executable().to_owned(),
+                program: sandbox.program().to_owned(),
             })
         };
         let branch = site("branch", 1, ("lan0", LAN_GATEWAY))?;

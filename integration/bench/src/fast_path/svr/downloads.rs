@@ -94,7 +94,7 @@ impl BenchContext<'_> {
             branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
             ..options
         };
-        let (tandem, directory) = (self.sandbox.current_executable(), self.sandbox.directory());
+        let (tandem, directory) = (self.sandbox.program(), self.sandbox.directory());
         let home = directory
             .join(name)
             .join(options.session_recovery_detection);

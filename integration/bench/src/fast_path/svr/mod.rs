@@ -1,13 +1,11 @@
 //! `tandem lab bench svr`: compares SVR, plain forwarding and a kernel tunnel for one-way UDP through two
-//! routers, on one core shared with the generator. Also measures the cost of forged requests, path failover
+//! routers, on one core shared with the generator. Also measures path failover
 //! time and download recovery after a router loses its state.
 
 mod carrier_loss;
 mod chain;
 mod downloads;
 mod encryption;
-mod forgery;
-mod idle_peers;
 mod path_failure;
 mod streams;
 
@@ -54,43 +52,36 @@ Examples:
   tandem lab bench svr
   tandem lab bench svr --part path-failure
   tandem lab bench svr --moved 10000 --downloads 100 --json")]
-pub struct SvrArgs {
+pub(crate) struct SvrArgs {
     /// Run only this part. May be repeated.
     #[arg(long, value_enum)]
-    pub part: Vec<SvrBenchPart>,
+    pub(crate) part: Vec<SvrBenchPart>,
     /// Duration of each packet rate measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    pub(crate) seconds: u8,
     /// Sessions on the path that fails.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_024..=500_000))]
-    pub moved: u32,
+    pub(crate) moved: u32,
     /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub downloads: u16,
-    /// Peers of the idle hub.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=900))]
-    pub peers: u16,
+    pub(crate) downloads: u16,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
+    pub(crate) table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// A part of the SVR benchmark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum SvrBenchPart {
+pub(crate) enum SvrBenchPart {
     /// Packet rate and first packets, compared with plain forwarding and a kernel tunnel.
     Forwarding,
-    /// Cost of forged metadata requests.
-    Forgery,
     /// Time to move all sessions off a failed path.
     PathFailure,
     /// Interruption of a busy session whose path loses its carrier.
     CarrierLoss,
-    /// CPU time of a hub with many idle peers, which are simulated.
-    IdlePeers,
     /// Time for downloads to resume after a router loses its state.
     Recovery,
     /// Encrypted iperf3, compared with wireguard-go. Runs only if named.
@@ -135,18 +126,13 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     let (mut cases, mut transports) = (Vec::new(), Vec::new());
     if wants(SvrBenchPart::Forwarding) {
         progress.print_step("Tandem, plain forwarding");
-        let (plain, _) = bench.measure_tandem(None)?;
+        let plain = bench.measure_tandem(None)?;
         progress.print_step("Linux, plain and with a tunnel");
         let [routed, tunnel] = bench.measure_linux()?;
         progress.print_step("Tandem, between waypoints");
-        let (ours, _) = bench.measure_tandem(Some(SvrOptions::default()))?;
+        let ours = bench.measure_tandem(Some(SvrOptions::default()))?;
         cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
         transports.extend([ours, plain, routed, tunnel]);
-    }
-    if wants(SvrBenchPart::Forgery) {
-        progress.print_step("forged requests for metadata");
-        let (_, mut loaded) = bench.measure_tandem(Some(SvrOptions::default()))?;
-        cases.push(bench.measure_forged_request_flood(&mut loaded)?);
     }
     if wants(SvrBenchPart::PathFailure) {
         cases.extend(bench.measure_path_failures(args.moved, &progress)?);
@@ -154,10 +140,6 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     if wants(SvrBenchPart::CarrierLoss) {
         progress.print_step("a path loses its carrier");
         cases.push(bench.measure_carrier_loss()?);
-    }
-    if wants(SvrBenchPart::IdlePeers) {
-        progress.print_step(&format!("a hub with {} idle peers", args.peers));
-        cases.push(bench.measure_idle_peers(args.peers)?);
     }
     if wants(SvrBenchPart::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
@@ -281,10 +263,7 @@ impl BenchContext<'_> {
         ])
     }
 
-    fn measure_tandem(
-        &self,
-        peers: Option<SvrOptions>,
-    ) -> Result<(ForwardingMethodResult, ChainWithGenerator)> {
+    fn measure_tandem(&self, peers: Option<SvrOptions>) -> Result<ForwardingMethodResult> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(peers)?;
         let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
@@ -305,13 +284,10 @@ impl BenchContext<'_> {
         loaded.chain.hub.move_threads_off_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
         let result = self.measure_forwarding_method(name, &mut loaded)?;
-        Ok((
-            ForwardingMethodResult {
-                first_packet_cpu: Some(first),
-                ..result
-            },
-            loaded,
-        ))
+        Ok(ForwardingMethodResult {
+            first_packet_cpu: Some(first),
+            ..result
+        })
     }
 
     /// Measures Linux without a tunnel, which is the upper bound for any tunnel, and with one.

@@ -1,0 +1,14 @@
+//! `TANDEM_QUIET_MACHINE` promises an optimised `TANDEM_PROGRAM` and an idle machine. Cases then run at their full
+//! size, and check time limits that a dev build beside other tests cannot keep.
+
+/// Returns `full` on a quiet machine, and `reduced` on any other.
+pub(crate) fn choose<T>(full: T, reduced: T) -> T {
+    match std::env::var_os("TANDEM_QUIET_MACHINE") {
+        Some(_) => full,
+        None => reduced,
+    }
+}
+
+pub(crate) fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or_else(|_| crate::TANDEM_BINARY.to_owned())
+}
