@@ -26,6 +26,8 @@ class Row:
     scale: float = 1
     # The row's label in the README. Such a row needs a baseline. More is better, unless its target is an upper limit.
     headline: str = ""
+    # If both medians are below this, the machine's scheduling decides their order.
+    noise_floor: float = 0
     # Omits the row if the benchmark skips its case on this kernel.
     is_optional: bool = False
     # The value of a null, such as the latency of a lost packet. By default a null is an error.

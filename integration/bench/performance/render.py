@@ -18,9 +18,23 @@ def format_number(value: float) -> str:
     return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:g}"
 
 
-def format_samples(samples: list[float]) -> str:
-    spread = f"{format_number(min(samples))} to {format_number(max(samples))}, " if len(samples) > 1 else ""
-    return f"{format_number(median(samples))} ({spread}n={len(samples)})"
+def format_samples(samples: list[float], has_count: bool = True) -> str:
+    parts = [f"{format_number(min(samples))}–{format_number(max(samples))}"] if len(samples) > 1 else []
+    parts += [f"n={len(samples)}"] if has_count else []
+    return format_number(median(samples)) + (f" ({', '.join(parts)})" if parts else "")
+
+
+def is_within_noise(row: Row, ours: list[float], peer: list[float]) -> bool:
+    """Whether the ranges overlap, or both medians are too small to rank."""
+    return (min(ours) < max(peer) and min(peer) < max(ours)) or max(median(ours), median(peer)) < row.noise_floor
+
+
+def verdict(row: Row, ours: list[float], peer: list[float]) -> str:
+    if is_within_noise(row, ours, peer):
+        return "Within noise"
+    if math.isclose(median(ours), median(peer), rel_tol=TIE_TOLERANCE):
+        return f"Within {TIE_TOLERANCE:.0%}"
+    return "Win" if (median(ours) > median(peer)) != row.target.startswith("≤") else "**Loss**"
 
 
 def misses_target(row: Row, ours: list[float], peer: list[float]) -> bool:
@@ -31,8 +45,10 @@ def misses_target(row: Row, ours: list[float], peer: list[float]) -> bool:
     return {"≥": median(ours) < limit, "≤": median(ours) > limit}[operator]
 
 
-def format_ratio(ours: list[float], peer: list[float]) -> str:
-    return f"{format_number(median(ours) / median(peer))}×" if peer and median(peer) > 0 else ""
+def format_ratio(row: Row, ours: list[float], peer: list[float]) -> str:
+    if not peer or median(peer) <= 0:
+        return ""
+    return "Noise" if is_within_noise(row, ours, peer) else f"{format_number(median(ours) / median(peer))}×"
 
 
 def format_grid(header: list[str], rows: list[list[str]]) -> str:
@@ -46,7 +62,7 @@ def describe_build_and_machine(benchmark: Benchmark, results: Results) -> str:
     report = results.reports[benchmark.command][0]
     machine = report["machine"]
     kernel = machine["kernel"].split("-")[0]
-    return f"`{results.version}`, profile `{report['profile']}`, on {machine['cores']} cores of {machine['cpu']} with Linux {kernel}."
+    return f"`{results.version}`, `{report['profile']}`, {machine['cores']}-core {machine['cpu']}, Linux {kernel}."
 
 
 def list_failed_checks(command: str, reports: list[Json], bold_rows: list[Row]) -> list[str]:
@@ -81,8 +97,8 @@ def format_table(benchmarks: list[Benchmark], results: Results) -> str:
             if misses_target(row, ours, peer):
                 bold_rows.append(row)
                 figure = f"**{figure}**"
-            baseline = f"{row.baseline}: {format_samples(peer)}" if peer else ""
-            lines.append([row.label, figure, baseline, format_ratio(ours, peer), row.target])
+            baseline = f"{row.baseline}: {format_samples(peer, len(peer) != len(ours))}" if peer else ""
+            lines.append([row.label, figure, baseline, format_ratio(row, ours, peer), row.target])
         notes += list_failed_checks(benchmark.command, reports, bold_rows)
         if errors := results.errors.get(benchmark.command):
             notes.append(f"- Further runs of `{benchmark.command}` that ended with an error: {len(errors)}.")
@@ -100,10 +116,7 @@ def format_headlines(benchmarks: list[Benchmark], results: Results) -> str:
     lines = []
     for benchmark in benchmarks:
         for row in filter(lambda row: row.headline, benchmark.rows):
-            ours, peer = map(median, row.samples(results.reports[benchmark.command]))
-            outcome = "Win" if (ours > peer) != row.target.startswith("≤") else "**Loss**"
-            if math.isclose(ours, peer, rel_tol=TIE_TOLERANCE):
-                outcome = f"Within {TIE_TOLERANCE:.0%}"
-            lines.append([row.headline, format_number(ours), f"{row.baseline}: {format_number(peer)}", outcome])
+            ours, peer = row.samples(results.reports[benchmark.command])
+            lines.append([row.headline, format_number(median(ours)), f"{row.baseline}: {format_number(median(peer))}", verdict(row, ours, peer)])
     grid = format_grid(["Median", "Tandem", "Baseline", "Result"], lines)
     return f"{grid}\n\n{describe_build_and_machine(benchmarks[0], results)}"

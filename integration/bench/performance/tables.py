@@ -8,6 +8,8 @@ from model import Benchmark, Row
 # The keys of a case that lists one number per round.
 ROUNDS = ("details.ours.*", "details.peer.*")
 KILO = 1e-3
+# A virtual machine adds gaps of up to this many milliseconds to both sides.
+NOISE_MS = 10
 LINUX_PAIR = "keepalived and conntrackd"
 
 
@@ -20,11 +22,11 @@ def details(ours: str, peer: str = "") -> tuple[str, str]:
 
 
 def outage(scenario: str, label: str, target: str = "≤ 1×", headline: str = "") -> Row:
-    return Row(f"{label}, ms", f"{scenario}, *", target, "keepalived", per_round("outage_ms"), headline=headline)
+    return Row(f"{label}, ms", f"{scenario}, *", target, "keepalived", per_round("outage_ms"), headline=headline, noise_floor=NOISE_MS)
 
 
 def return_delay(headline: str = "") -> Row:
-    return Row("Delay when that node returns, ms", "node, *", "≤ 5", "keepalived", per_round("return_delay_ms"), headline=headline)
+    return Row("Delay when that node returns, ms", "node, *", "≤ 5", "keepalived", per_round("return_delay_ms"), headline=headline, noise_floor=NOISE_MS)
 
 
 def scenarios(target: str, labels: dict[str, str]) -> Benchmark:
@@ -119,7 +121,7 @@ TABLES["feature-failover"] = [
 
 TABLES["switchover"] = [
     Benchmark("switchover --rounds 3", [
-        Row("Longest gap, ms", "*", "", "keepalived", per_round("longest_gap_ms")),
+        Row("Longest gap, ms", "*", "", "keepalived", per_round("longest_gap_ms"), noise_floor=NOISE_MS),
         Row("Packets lost", "*", "≤ 0", "keepalived", per_round("lost")),
         Row("Packets reordered by the routers", "*", "≤ 0", "keepalived", per_round("in_routers.reordered")),
     ]),

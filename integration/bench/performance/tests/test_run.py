@@ -15,7 +15,7 @@ TABLES = """
 from model import Benchmark, Row
 TABLES = {
     "rate": [Benchmark("rate", [Row("Rate", "one *", "≥ 2×", "Linux", ("details.ours.*", "peer"), headline="Rate")], runs=2)],
-    "delay": [Benchmark("delay", [Row("Delay", "one *", "≤ 50", "Linux", headline="Delay")])],
+    "delay": [Benchmark("delay", [Row("Delay", "one *", "≤ 50", "Linux", headline="Delay", noise_floor=12)])],
 }
 """
 # Like a benchmark that misses a target, it exits with status 1.
@@ -56,8 +56,8 @@ class RunTest(unittest.TestCase):
 
     def test_table_has_the_spread_and_origin_and_leaves_other_text(self):
         page = self.measure("rate", report(12, 1234), report(15))
-        self.assertIn("| Rate | **15 (12 to 1,230, n=3)** | Linux: 10 (10 to 10, n=2) | 1.5× | ≥ 2× |", page)
-        self.assertIn("`tandem 1.2.3 (0123abcd)`, profile `dist`, on 2 cores of a CPU with Linux 6.1.0.", page)
+        self.assertIn("| Rate | **15 (12–1,230, n=3)** | Linux: 10 (10–10, n=2) | 1.5× | ≥ 2× |", page)
+        self.assertIn("`tandem 1.2.3 (0123abcd)`, `dist`, 2-core a CPU, Linux 6.1.0.", page)
         before, after = PAGE.split("old rate")
         self.assertTrue(page.startswith(before) and page.endswith(after), page)
 
@@ -66,7 +66,7 @@ class RunTest(unittest.TestCase):
         self.assertIn("old rate", page)
         self.assertIn("| Delay | 5 (n=1) |", page)
         page = self.measure("", report(30))
-        self.assertIn("| 25 (20 to 30, n=2) |", page)
+        self.assertIn("| 25 (20–30, n=2) |", page)
         self.assertIn("ended with an error: 2.", page)
 
     def test_redo_discards_only_the_named_table(self):
@@ -81,6 +81,11 @@ class RunTest(unittest.TestCase):
         self.assertIn("old", self.readme.read_text())
         self.measure("readme", report(20), report(20))
         self.assertIn("| Rate | 20 | Linux: 10 | Win |\n| Delay | 20 | Linux: 10 | **Loss** |", self.readme.read_text())
+
+    def test_overlapping_ranges_and_small_delays_are_noise(self):
+        page = self.measure("", report(8, 30), report(30), report(2))
+        self.assertIn("| Delay | 2 (n=1) | Linux: 10 | Noise |", page)
+        self.assertIn("| Rate | 30 | Linux: 10 | Within noise |\n| Delay | 2 | Linux: 10 | Within noise |", self.readme.read_text())
 
     def test_missing_figure_or_case_changes_nothing(self):
         self.assertEqual(self.measure("delay", report(None), status=1), PAGE)
