@@ -14,8 +14,8 @@ use super::forwarding::session::device_mac;
 use lab::host::{Host, NetChange};
 use lab::link::PortConfig;
 use lab::progress::Progress;
+use lab::topology::PairNetwork;
 use lab::topology::pair_witness::ip_prefix;
-use lab::topology::{PairNetwork, Side};
 
 /// The first of the sixteen source addresses of the background sessions.
 const FIRST_SOURCE_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 128);
@@ -38,8 +38,8 @@ pub(super) struct BackgroundSessions {
     frame_source: FrameSource,
     /// Drops the datagrams at the destination. Its kernel would otherwise answer each with an ICMP error, which costs a
     /// third as much as opening the session. Requires root.
-    sink: Option<Recirculator>,
-    hosts: [Host; 2],
+    _sink: Option<Recirculator>,
+    _hosts: [Host; 2],
 }
 
 impl BackgroundSessions {
@@ -74,25 +74,9 @@ impl BackgroundSessions {
             refresh_pps: NEW_SESSIONS_PER_SECOND,
             frame_source: FrameSource::new(&sender, ends, session_count, &[FRAME_BYTES])?
                 .grouped_by_source_port(session_count),
-            sink: sink.ok(),
-            hosts: [sender, listener],
+            _sink: sink.ok(),
+            _hosts: [sender, listener],
         }))
-    }
-
-    /// Makes datagrams enter and leave directly at the links of the node `side`, whose work is unchanged. The software
-    /// switch would otherwise use a sixth of the measured cores.
-    pub(super) fn bypass_switches(
-        &mut self,
-        network: &PairNetwork,
-        side: Side,
-    ) -> anyhow::Result<()> {
-        let (switch, node) = (network.switch.host(), network.node(side));
-        self.frame_source.set_device(switch, node.lan.name())?;
-        let [sender, _] = &self.hosts;
-        if let Some(sink) = &mut self.sink {
-            *sink = Recirculator::start(switch, node.wan.name(), sender)?;
-        }
-        Ok(())
     }
 
     /// Sends one datagram for each background session. The first call sends three, in case a busy router drops some.

@@ -3,24 +3,21 @@
 
 use std::fmt::Write as _;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use lab::cluster::{Cluster, Member, MemberFile};
-use lab::demo::Deployment;
-use lab::demo::testbed::Testbed;
-use lab::failure::OutputFormat;
+use lab::cluster::{Cluster, Member};
 use lab::process::{Process, resident_bytes};
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
-use lab::topology::{PairNetwork, Side, SiteOptions, files};
+use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::peer::{check_programs, program_path};
-use crate::report::{BenchCase, absolute_target_case, print_verdicts_and_json};
+use crate::pair::site_options;
+use crate::peer::program_path;
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_mins(15);
@@ -57,104 +54,57 @@ Examples:
 pub(crate) struct BgpTakeoverArgs {
     /// Number of IPv6 routes.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=2_000_000))]
-    pub(crate) routes: u32,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    routes: u32,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &BgpTakeoverArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = check_programs(&[("bird", "bird2"), ("vtysh", "frr")]) {
-        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+impl Benchmark for BgpTakeoverArgs {
+    fn programs(&self) -> Vec<Program> {
+        vec![("bird", "bird2"), ("vtysh", "frr")]
     }
-    sandbox::run_sandboxed(audience, |sandbox| {
-        let (cases, unit) = (measure(args.routes, sandbox)?, "as each case says");
-        Ok(print_verdicts_and_json(
-            "bgp-takeover",
-            unit,
-            &cases,
-            args.json,
-        ))
-    })
-}
 
-fn measure(routes: u32, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    progress.print_step("loading the table from BIRD");
-    let (mut testbed, bird) = start_bird_and_pair(routes, sandbox, clock)?;
-    let kernel_before = kernel_memory_mib()?;
-    let first = testbed.wait_until_ready_within(STEP_TIMEOUT, &progress)?;
-    let (cluster, second) = (&mut testbed.cluster, first.other());
-    wait_for_reply(cluster, clock, (second, "fib --rows 1"), |fib| {
-        fib.get("total").and_then(Value::as_u64) > Some(routes.into())
-    })?;
-    let tandem_mib = |side| cluster.memory_bytes(Member::Node(side)).map(to_mib);
-    let memory = [
-        ("Tandem on the active node", tandem_mib(first)?),
-        ("FRR on the active node", frr_memory_mib(cluster, first)?),
-        ("kernel", kernel_memory_mib()? - kernel_before),
-        ("Tandem on the standby", tandem_mib(second)?),
-    ];
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let (routes, clock) = (self.routes, run.clock);
+        run.step("loading the table from BIRD");
+        let network = PairNetwork::build()?;
+        let bird = start_bird(&network, run.sandbox.directory(), routes)?;
+        let routing = ROUTING_CONFIG
+            .map(|line| format!("config authority router pair routing default-instance {line}\n"));
+        // Use a long advertisement interval: failover is not measured, and both cores will be busy.
+        let mut testbed = run.start_pair(network, site_options(200), &routing.concat())?;
+        let kernel_before = kernel_memory_mib()?;
+        let first = testbed.wait_until_ready_within(STEP_TIMEOUT, &run.progress)?;
+        let (cluster, second) = (&mut testbed.cluster, first.other());
+        wait_for_reply(cluster, clock, second, "fib --rows 1", |fib| {
+            fib.get("total").and_then(Value::as_u64) > Some(routes.into())
+        })?;
+        let tandem_mib = |side| cluster.memory_bytes(Member::Node(side)).map(to_mib);
+        let memory = [
+            ("Tandem on the active node", tandem_mib(first)?),
+            ("FRR on the active node", frr_memory_mib(cluster, first)?),
+            ("kernel", kernel_memory_mib()? - kernel_before),
+            ("Tandem on the standby", tandem_mib(second)?),
+        ];
 
-    progress.print_step("failing the active node");
-    let failed_at = clock.now();
-    cluster.kill_and_cut_links(first)?;
-    let converged = wait_for_reply(cluster, clock, (second, "routing convergence"), |it| {
-        it.pointer("/sweeps/0").is_some()
-    })?;
-    let converged_s = (clock.now() - failed_at).as_secs_f64();
-    progress.clear_spinner();
-    let swept = converged.pointer("/sweeps/0/swept").and_then(Value::as_f64);
-    let swept = swept.context("the sweep has no count")?;
-    let is_graceful = wait_for_graceful_restart(&bird, clock);
-    let figure = |name: &str, value: f64| {
-        absolute_target_case(name, value, None, (&format!("{value:.0}"), true))
-    };
-    let mut cases = Vec::from(memory.map(|(name, mib)| figure(&format!("{name}, MiB"), mib)));
-    cases.push(figure("until converged, s", converged_s));
-    let verdict = format!("{swept:.0} (target 0, and a graceful restart at BIRD)");
-    let is_lossless = swept < 1.0 && is_graceful;
-    cases.push(absolute_target_case(
-        "routes lost",
-        swept,
-        None,
-        (&verdict, is_lossless),
-    ));
-    Ok(cases)
-}
-
-fn start_bird_and_pair(routes: u32, sandbox: &Sandbox, clock: Clock) -> Result<(Testbed, Process)> {
-    // Use a long advertisement interval: failover is not measured, and both cores will be busy.
-    let options = SiteOptions {
-        vrrp_interval_ms: 200,
-        ..SiteOptions::default()
-    };
-    let routing = ROUTING_CONFIG
-        .map(|line| format!("config authority router pair routing default-instance {line}\n"));
-    let files = |member: Member, home: &Path| -> Vec<MemberFile> {
-        let mut all = files::member_files(member, home, options);
-        for file in all.iter_mut().filter(|it| it.name == "site.conf") {
-            file.text += &routing.concat();
-        }
-        all
-    };
-    let (network, directory) = (PairNetwork::build()?, sandbox.directory());
-    let bird = start_bird(&network, directory, routes)?;
-    let program = sandbox.program();
-    let mut cluster = Cluster::create_without_starting(network, program, directory, files)?;
-    for member in Member::ALL {
-        cluster.start(member)?;
+        run.step("failing the active node");
+        let failed_at = clock.now();
+        cluster.kill_and_cut_links(first)?;
+        let converged = wait_for_reply(cluster, clock, second, "routing convergence", |it| {
+            it.pointer("/sweeps/0").is_some()
+        })?;
+        let converged_s = (clock.now() - failed_at).as_secs_f64();
+        let swept = converged.pointer("/sweeps/0/swept").and_then(Value::as_f64);
+        let swept = swept.context("the sweep has no count")?;
+        let is_graceful = wait_for_graceful_restart(&bird, clock);
+        let figure = |name: &str, value: f64| {
+            BenchCase::new(name, value).target(format!("{value:.0}"), true)
+        };
+        let mut cases = Vec::from(memory.map(|(name, mib)| figure(&format!("{name}, MiB"), mib)));
+        cases.push(figure("until converged, s", converged_s));
+        let verdict = format!("{swept:.0} (target 0, and a graceful restart at BIRD)");
+        let is_lossless = swept < 1.0 && is_graceful;
+        cases.push(BenchCase::new("routes lost", swept).target(verdict, is_lossless));
+        Ok(Report::new("as each case says", cases))
     }
-    let testbed = Testbed {
-        cluster,
-        clock,
-        deployment: Deployment::DualNode,
-        takeovers_so_far: 0,
-    };
-    Ok((testbed, bird))
 }
 
 /// Starts BIRD on the server's host, with `routes` prefixes of length 56 from `2001:db8:8000::/33`.
@@ -181,7 +131,8 @@ fn start_bird(network: &PairNetwork, directory: &Path, routes: u32) -> Result<Pr
 fn wait_for_reply(
     cluster: &mut Cluster,
     clock: Clock,
-    (side, command): (Side, &str),
+    side: Side,
+    command: &str,
     is_done: impl Fn(&Value) -> bool,
 ) -> Result<Value> {
     let deadline = clock.now() + STEP_TIMEOUT;

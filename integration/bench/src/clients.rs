@@ -4,23 +4,17 @@ mod short_connection;
 pub(crate) mod workload;
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 
 use anyhow::Result;
-use lab::failure::OutputFormat;
 use lab::host::{Host, NetChange, UnknownUnicastPolicy};
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
 use lab::topology::{PairNetwork, Side};
-use runtime::Clock;
 
 use crate::flowtable;
-use crate::pair::{
-    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_vrrp_site_options, start_tandem,
-};
-use crate::peer::{self, KeepalivedPair, run_for_stdout};
-use crate::report::{BenchCase, print_verdicts_and_json, ratio_to_baseline_case};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair, run_for_stdout};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use workload::{Samples, Servers, Workload};
 
 pub(crate) const LINUX_ROUTER_LABEL: &str = "one Linux router";
@@ -51,13 +45,10 @@ pub(crate) struct ClientsArgs {
     workloads: Vec<Workload>,
     /// Duration of each run.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub(crate) seconds: u8,
+    seconds: u8,
     /// Runs per workload and router. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
@@ -96,40 +87,32 @@ impl LinkOffloadMode {
     }
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = peer::check_installed().and(peer::check_programs(&REQUIRED_PROGRAMS)) {
-        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+impl Benchmark for ClientsArgs {
+    fn programs(&self) -> Vec<Program> {
+        [KEEPALIVED_PROGRAMS.as_slice(), &REQUIRED_PROGRAMS].concat()
     }
-    sandbox::run_sandboxed(audience, |sandbox| {
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
         let mut cases = Vec::new();
-        for links in &args.links {
-            cases.extend(compare_routers(args, *links, sandbox)?);
+        for links in &self.links {
+            cases.extend(compare_routers(self, *links, run)?);
         }
-        Ok(print_verdicts_and_json(
-            "clients",
-            "Mbit/s, requests/s or µs",
-            &cases,
-            args.json,
-        ))
-    })
+        Ok(Report::new("Mbit/s, requests/s or µs", cases))
+    }
 }
 
 fn compare_routers(
     args: &ClientsArgs,
     links: LinkOffloadMode,
-    sandbox: &Sandbox,
+    run: &Run<'_>,
 ) -> Result<Vec<BenchCase>> {
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
     let (setup, bulk_target) = match links {
         LinkOffloadMode::Offloads => ("default offloads", 1.1),
         LinkOffloadMode::Mtu => ("MTU-sized frames", 1.8),
     };
     let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Samples> {
-        progress.print_step(&format!("{setup}, {router}: {}", workload.name()));
-        let _servers = Servers::start(network, sandbox.directory(), clock)?;
+        run.step(&format!("{setup}, {router}: {}", workload.name()));
+        let _servers = Servers::start(network, run.sandbox.directory(), run.clock)?;
         workload.measure(network, args.rounds, args.seconds)
     };
     let measure_all =
@@ -143,8 +126,8 @@ fn compare_routers(
     let tandem = {
         let network = PairNetwork::build()?;
         links.apply(&network)?;
-        let mut pair = start_tandem(network, sandbox, default_vrrp_site_options(), "", clock)?;
-        pair.wait_until_ready(&progress)?;
+        let mut pair = run.start_pair(network, site_options(DEFAULT_ADVERT_INTERVAL_MS), "")?;
+        pair.wait_until_ready(&run.progress)?;
         measure_all("Tandem", pair.network())?
     };
     let linux = {
@@ -155,20 +138,19 @@ fn compare_routers(
     let mut cases = Vec::new();
     for ((workload, ours), linux) in tandem.iter().zip(linux.values()) {
         if *workload == Workload::NewConnections {
-            let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
-            let label = peer::KEEPALIVED_REPORT_LABEL;
+            let mut pair = start_linux_pair(links, run)?;
+            let label = KEEPALIVED_REPORT_LABEL;
             let rates = measure(label, pair.network(), *workload)?.values;
             pair.check_running()?;
             for side in Side::BOTH {
                 pair.kill_router(side)?;
             }
-            let (name, baseline) = (format!("{setup}, {}", workload.name()), (label, &*rates));
-            cases.push(ratio_to_baseline_case(&name, &ours.values, baseline, 1.2));
+            let name = format!("{setup}, {}", workload.name());
+            cases.push(BenchCase::rates(&name, &ours.values, label, &rates, 1.2));
         }
         cases.extend(one_router_cases(setup, bulk_target, *workload, ours, linux));
     }
-    cases.extend(compare_with_flowtable((setup, links), &tandem, measure)?);
-    progress.clear_spinner();
+    cases.extend(compare_with_flowtable(setup, links, &tandem, measure)?);
     Ok(cases)
 }
 
@@ -181,10 +163,19 @@ fn one_router_cases(
     linux: &Samples,
 ) -> Vec<BenchCase> {
     let name = format!("{setup}, {}", workload.name());
-    let [baseline, p99] =
-        [&linux.values, &linux.p99_us].map(|it| (LINUX_ROUTER_LABEL, it.as_slice()));
-    let rate =
-        |name: &str, target| vec![ratio_to_baseline_case(name, &ours.values, baseline, target)];
+    let time = |statistic: &str, ours: &[f64], linux: &[f64], limit| {
+        let name = format!("{name}, {statistic} µs");
+        BenchCase::times(&name, ours, LINUX_ROUTER_LABEL, linux, limit)
+    };
+    let rate = |name: &str, target| {
+        vec![BenchCase::rates(
+            name,
+            &ours.values,
+            LINUX_ROUTER_LABEL,
+            &linux.values,
+            target,
+        )]
+    };
     match workload {
         Workload::Bulk => rate(&name, bulk_target),
         Workload::KeepAlive => rate(&name, 1.0),
@@ -193,15 +184,16 @@ fn one_router_cases(
             rate(&name, 1.1)
         }
         Workload::ShortConnection => vec![
-            time_case(&format!("{name}, median µs"), &ours.values, baseline, 1.1),
-            time_case(&format!("{name}, p99 µs"), &ours.p99_us, p99, 1.5),
+            time("median", &ours.values, &linux.values, 1.1),
+            time("p99", &ours.p99_us, &linux.p99_us, 1.5),
         ],
     }
 }
 
 /// Repeats Tandem's workloads through a Linux router with a flowtable, if the kernel has flowtables.
 fn compare_with_flowtable(
-    (setup, links): (&str, LinkOffloadMode),
+    setup: &str,
+    links: LinkOffloadMode,
     tandem: &BTreeMap<Workload, Samples>,
     measure: impl Fn(&str, &PairNetwork, Workload) -> Result<Samples>,
 ) -> Result<Vec<BenchCase>> {
@@ -222,28 +214,21 @@ fn compare_with_flowtable(
             measure(flowtable::LABEL, &network, workload)
         })?;
         let name = format!("{setup}, {}", workload.name());
-        let (peer, target) = (
-            (flowtable::LABEL, theirs.values.as_slice()),
-            flowtable::TARGET_RATIO,
-        );
+        let (peer, target) = (flowtable::LABEL, flowtable::TARGET_RATIO);
         let case = if workload == Workload::ShortConnection {
-            time_case(&format!("{name}, median µs"), &ours.values, peer, target)
+            BenchCase::times(
+                &format!("{name}, median µs"),
+                &ours.values,
+                peer,
+                &theirs.values,
+                target,
+            )
         } else {
-            ratio_to_baseline_case(&name, &ours.values, peer, target)
+            BenchCase::rates(&name, &ours.values, peer, &theirs.values, target)
         };
         Ok(flowtable::mark_case(case, share))
     };
     tandem.iter().map(compare).collect()
-}
-
-/// Builds a case that compares two series of times. Tandem's median must not exceed `limit` times the baseline's.
-fn time_case(name: &str, ours: &[f64], baseline: (&str, &[f64]), limit: f64) -> BenchCase {
-    let case = ratio_to_baseline_case(name, ours, baseline, limit);
-    BenchCase {
-        bar: format!("{}, lower is better", case.bar),
-        pass: case.ratio.map(|it| it <= limit),
-        ..case
-    }
 }
 
 /// Builds the HA pair's lab network, with node a configured as a masquerading Linux router.
@@ -260,21 +245,11 @@ pub(crate) fn build_linux_router() -> Result<PairNetwork> {
     Ok(network)
 }
 
-fn start_linux_pair(
-    links: LinkOffloadMode,
-    sandbox: &Sandbox,
-    clock: Clock,
-    progress: &Progress,
-) -> Result<KeepalivedPair> {
+fn start_linux_pair(links: LinkOffloadMode, run: &Run<'_>) -> Result<KeepalivedPair> {
     // Size conntrackd's tables for every client port.
-    let mut pair = KeepalivedPair::build(
-        UnknownUnicastPolicy::Block,
-        sandbox,
-        DEFAULT_ADVERT_INTERVAL_MS,
-        u16::MAX.into(),
-        clock,
-    )?;
+    let (interval, sessions) = (DEFAULT_ADVERT_INTERVAL_MS, u16::MAX.into());
+    let mut pair = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, sessions)?;
     links.apply(pair.network())?;
-    pair.wait_until_ready(SessionCounts::default(), progress)?;
+    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
     Ok(pair)
 }

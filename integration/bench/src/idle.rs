@@ -2,28 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use lab::cluster::{Cluster, Member};
-use lab::failure::OutputFormat;
 use lab::host::{Host, UnknownUnicastPolicy};
 use lab::process::resident_bytes;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::LAN_GATEWAY;
 use lab::topology::{PairNetwork, Side};
 use nix::time::ClockId;
 use nix::unistd::Pid;
-use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{
-    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_vrrp_site_options, start_tandem,
-};
-use crate::peer::{self, KeepalivedPair};
-use crate::report::{BenchCase, absolute_target_case, print_verdicts_and_json};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 
 const MAX_IDLE_CPU_PERCENT: f64 = 1.0;
 const MAX_IDLE_MEMORY_MIB: f64 = 100.0;
@@ -46,83 +40,56 @@ Examples:
 pub(crate) struct IdleArgs {
     /// Duration of the measurement.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=3_600))]
-    pub(crate) seconds: u16,
+    seconds: u16,
     /// Then commit 1,000 changes of DHCP and DNS settings, and report resident memory. Needs dnsmasq.
     #[arg(long)]
-    pub(crate) commits: bool,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    commits: bool,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &IdleArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = peer::check_installed() {
-        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+impl Benchmark for IdleArgs {
+    fn programs(&self) -> Vec<Program> {
+        KEEPALIVED_PROGRAMS.into()
     }
-    sandbox::run_sandboxed(audience, |sandbox| {
-        Ok(print_verdicts_and_json(
-            "idle",
-            "% of a core or MiB",
-            &measure_idle_usage(args, sandbox)?,
-            args.json,
-        ))
-    })
-}
 
-fn measure_idle_usage(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    progress.print_step("starting both pairs");
-    let mut ours = start_tandem(
-        PairNetwork::build()?,
-        sandbox,
-        default_vrrp_site_options(),
-        "",
-        clock,
-    )?;
-    let mut theirs = KeepalivedPair::build(
-        UnknownUnicastPolicy::Block,
-        sandbox,
-        DEFAULT_ADVERT_INTERVAL_MS,
-        0,
-        clock,
-    )?;
-    let active = (
-        ours.wait_until_ready(&progress)?,
-        theirs.wait_until_ready(SessionCounts::default(), &progress)?,
-    );
-    let of_routers = |own: Side, other: Side| -> Result<_> {
-        let node = ours.cluster.process_id(Member::Node(own))?;
-        Ok([
-            ResourceUsage::of_processes(&[node])?,
-            ResourceUsage::of_processes(&linux_ha_daemon_pids(
-                &theirs.network().node(other).host,
-            )?)?,
-        ])
-    };
-    let sample = || -> Result<_> {
-        Ok((
-            clock.now(),
-            [
-                of_routers(active.0, active.1)?,
-                of_routers(active.0.other(), active.1.other())?,
-            ],
-        ))
-    };
-    progress.print_step("measuring");
-    std::thread::sleep(WARM_UP_TIME);
-    let (start, before) = sample()?;
-    std::thread::sleep(Duration::from_secs(args.seconds.into()));
-    let (end, after) = sample()?;
-    let mut cases = cpu_and_memory_bench_cases(before, after, end - start);
-    if args.commits {
-        progress.print_step("committing");
-        cases.extend(memory_growth_cases(&ours.cluster, active.0)?);
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        run.step("starting both pairs");
+        let interval = DEFAULT_ADVERT_INTERVAL_MS;
+        let mut ours = run.start_pair(PairNetwork::build()?, site_options(interval), "")?;
+        let mut theirs = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, 0)?;
+        let active = (
+            ours.wait_until_ready(&run.progress)?,
+            theirs.wait_until_ready(SessionCounts::default(), &run.progress)?,
+        );
+        let of_routers = |own: Side, other: Side| -> Result<_> {
+            let node = ours.cluster.process_id(Member::Node(own))?;
+            Ok([
+                ResourceUsage::of_processes(&[node])?,
+                ResourceUsage::of_processes(&linux_ha_daemon_pids(
+                    &theirs.network().node(other).host,
+                )?)?,
+            ])
+        };
+        let sample = || -> Result<_> {
+            Ok((
+                run.clock.now(),
+                [
+                    of_routers(active.0, active.1)?,
+                    of_routers(active.0.other(), active.1.other())?,
+                ],
+            ))
+        };
+        run.step("measuring");
+        std::thread::sleep(WARM_UP_TIME);
+        let (start, before) = sample()?;
+        std::thread::sleep(Duration::from_secs(self.seconds.into()));
+        let (end, after) = sample()?;
+        let mut cases = cpu_and_memory_bench_cases(before, after, end - start);
+        if self.commits {
+            run.step("committing");
+            cases.extend(memory_growth_cases(&ours.cluster, active.0)?);
+        }
+        Ok(Report::new("% of a core or MiB", cases))
     }
-    progress.clear_spinner();
-    Ok(cases)
 }
 
 /// Commits settings that restart the DNS forwarder each time, and reads the resident memory of every member.
@@ -172,10 +139,7 @@ fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>
         let bar =
             format!("{mib:.1?} MiB after {SAMPLE_MEMORY_AFTER_COMMITS:?} commits (target {MAX_MEMORY_GROWTH_MIB})");
         let name = format!("{}, growth from 100 to 1,000 commits", member.name());
-        BenchCase {
-            details: json!({ "commits": SAMPLE_MEMORY_AFTER_COMMITS, "resident_mib": mib }),
-            ..absolute_target_case(&name, growth, None, (&bar, growth < MAX_MEMORY_GROWTH_MIB))
-        }
+BenchCase::new(name, growth).target(bar, growth < MAX_MEMORY_GROWTH_MIB).details(json!({ "commits": SAMPLE_MEMORY_AFTER_COMMITS, "resident_mib": mib }))
     });
     Ok(cases.collect())
 }
@@ -198,31 +162,21 @@ fn cpu_and_memory_bench_cases(
     for ((role, before), [own, other]) in ["active", "standby"].into_iter().zip(before).zip(after) {
         let (cpu, peer_cpu) = (percent(before[0], own), percent(before[1], other));
         let bar = format!(
-            "{cpu:.2} % of a core (target {MAX_IDLE_CPU_PERCENT}); {} {peer_cpu:.2} %",
-            peer::KEEPALIVED_REPORT_LABEL
+            "{cpu:.2} % of a core (target {MAX_IDLE_CPU_PERCENT}); {KEEPALIVED_REPORT_LABEL} {peer_cpu:.2} %"
         );
-        cases.push(absolute_target_case(
-            &format!("{role} node, CPU"),
-            cpu,
-            Some((peer::KEEPALIVED_REPORT_LABEL, peer_cpu)),
-            (&bar, cpu < MAX_IDLE_CPU_PERCENT),
-        ));
+        let case = BenchCase::new(format!("{role} node, CPU"), cpu)
+            .against(KEEPALIVED_REPORT_LABEL, peer_cpu);
+        cases.push(case.target(bar, cpu < MAX_IDLE_CPU_PERCENT));
         let (resident, maps, peer_memory) =
             (own.resident_mib, own.bpf_maps_mib, other.resident_mib);
         let memory = resident + maps;
         let bar = format!(
-            "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MAX_IDLE_MEMORY_MIB}); {} {peer_memory:.0} MiB",
-            peer::KEEPALIVED_REPORT_LABEL
+            "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MAX_IDLE_MEMORY_MIB}); {KEEPALIVED_REPORT_LABEL} {peer_memory:.0} MiB"
         );
-        cases.push(BenchCase {
-            details: json!({ "resident_mib": resident, "bpf_maps_mib": maps }),
-            ..absolute_target_case(
-                &format!("{role} node, memory"),
-                memory,
-                Some((peer::KEEPALIVED_REPORT_LABEL, peer_memory)),
-                (&bar, memory < MAX_IDLE_MEMORY_MIB),
-            )
-        });
+        let case = BenchCase::new(format!("{role} node, memory"), memory)
+            .against(KEEPALIVED_REPORT_LABEL, peer_memory)
+            .target(bar, memory < MAX_IDLE_MEMORY_MIB);
+        cases.push(case.details(json!({ "resident_mib": resident, "bpf_maps_mib": maps })));
     }
     cases
 }

@@ -3,26 +3,23 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::demo::testbed::{READY_TIMEOUT, Testbed};
-use lab::failure::OutputFormat;
 use lab::load::TrafficLoad;
 use lab::operator::CommitOutcome;
 use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::WAN_ADDRESS;
-use lab::topology::{PairNetwork, Side, SiteOptions};
+use lab::topology::{PairNetwork, Side};
 use lab::traffic::stamped;
 use nix::sys::socket::{setsockopt, sockopt};
-use runtime::Clock;
-use serde_json::json;
 use socket2::{SockFilter, Socket};
 
-use crate::pair::{RouterPair, SessionCounts, start_tandem};
-use crate::report::{BenchCase, absolute_target_case, median, print_verdicts_and_json};
+use crate::pair::{RouterPair, SessionCounts, site_options};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Run};
 
 const MAX_CONFIG_COMMIT_MS: f64 = 2_000.0;
 const MAX_OUTAGE_RATIO_TO_SMALL_SITE: f64 = 1.5;
@@ -45,90 +42,61 @@ Examples:
 pub(crate) struct LargeSiteArgs {
     /// Number of VLANs on the LAN device.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
-    pub(crate) vlans: u8,
+    vlans: u8,
     /// Number of forwarded TCP ports of the WAN address.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=5_000))]
-    pub(crate) port_forwards: u16,
+    port_forwards: u16,
     /// Node failures per configuration. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub(crate) rounds: u8,
+    rounds: u8,
     /// Interval of VRRP advertisements.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=2_000))]
-    pub(crate) advertisement_interval: u16,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    advertisement_interval: u16,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        Ok(print_verdicts_and_json(
-            "large-site",
-            "ms",
-            &measure_large_site(args, sandbox)?,
-            args.json,
-        ))
-    })
-}
+impl Benchmark for LargeSiteArgs {
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let options = site_options(self.advertisement_interval);
+        let mut pair = run.start_pair(PairNetwork::build()?, options, "")?;
+        pair.wait_until_ready(&run.progress)?;
+        let load = TrafficLoad::start(
+            pair.network(),
+            TCP_CONNECTION_COUNT,
+            run.clock,
+            &run.progress,
+        )?;
+        let outages = |pair: &mut Testbed, vlans| {
+            run.rounds(self.rounds, || {
+                measure_outage_ms(pair, &load, vlans, &run.progress)
+            })
+        };
+        let small = outages(&mut pair, 0)?;
 
-fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let options = SiteOptions {
-        vrrp_interval_ms: args.advertisement_interval,
-        ..SiteOptions::default()
-    };
-    let mut pair = start_tandem(PairNetwork::build()?, sandbox, options, "", clock)?;
-    pair.wait_until_ready(&progress)?;
-    let load = TrafficLoad::start(pair.network(), TCP_CONNECTION_COUNT, clock, &progress)?;
-    let outages = |pair: &mut Testbed, vlans| -> Result<Vec<f64>> {
-        (0..args.rounds)
-            .map(|_| measure_outage_ms(pair, &load, vlans, &progress))
-            .collect()
-    };
-    let small = outages(&mut pair, 0)?;
+        run.step("committing");
+        pair.wait_until_ready(&run.progress)?;
+        let site = pair.cluster.command_client(Side::A).running_config()?.text;
+        let all = measure_commit_ms(&pair, &large_site_config(&site, self, 80)?, run.sandbox)?;
+        let changed =
+            measure_commit_ms(&pair, &large_site_config(&site, self, 8080)?, run.sandbox)?;
+        let large = outages(&mut pair, self.vlans)?;
 
-    progress.print_step("committing");
-    pair.wait_until_ready(&progress)?;
-    let site = pair.cluster.command_client(Side::A).running_config()?.text;
-    let all = measure_commit_ms(&pair, &large_site_config(&site, args, 80)?, sandbox)?;
-    let changed = measure_commit_ms(&pair, &large_site_config(&site, args, 8080)?, sandbox)?;
-    let large = outages(&mut pair, args.vlans)?;
-    progress.clear_spinner();
-
-    let scale = format!(
-        "{} VLANs and {} port forwards",
-        args.vlans, args.port_forwards
-    );
-    let slowest = all.max(changed);
-    let commits = format!(
-        "{all:.0} ms to add them, {changed:.0} ms to change every forward (target {MAX_CONFIG_COMMIT_MS})"
-    );
-    let (ours, baseline) = median(&large)
-        .zip(median(&small))
-        .context("no round was measured")?;
-    let ratio = ours / baseline;
-    let bar = format!(
-        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {MAX_OUTAGE_RATIO_TO_SMALL_SITE})"
-    );
-    Ok([
-        absolute_target_case(
-            &format!("commit of {scale}"),
-            slowest,
-            None,
-            (&commits, slowest < MAX_CONFIG_COMMIT_MS),
-        ),
-        BenchCase {
-            details: json!({ "ours": large, "peer": small }),
-            ..absolute_target_case(
-                &format!("failover with {scale}"),
-                ours,
-                Some(("two interfaces", baseline)),
-                (&bar, ratio <= MAX_OUTAGE_RATIO_TO_SMALL_SITE),
-            )
-        },
-    ])
+        let scale = format!(
+            "{} VLANs and {} port forwards",
+            self.vlans, self.port_forwards
+        );
+        let slowest = all.max(changed);
+        let commits = format!(
+            "{all:.0} ms to add them, {changed:.0} ms to change every forward (target {MAX_CONFIG_COMMIT_MS})"
+        );
+        let commit = BenchCase::new(format!("commit of {scale}"), slowest)
+            .target(commits, slowest < MAX_CONFIG_COMMIT_MS);
+        let (name, limit) = (
+            format!("failover with {scale}"),
+            MAX_OUTAGE_RATIO_TO_SMALL_SITE,
+        );
+        let failover = BenchCase::times(&name, &large, "two interfaces", &small, limit);
+        Ok(Report::new("ms", [commit, failover]))
+    }
 }
 
 const fn vlan_address(vlan: u8, host: u8) -> Ipv4Addr {
@@ -203,14 +171,8 @@ fn measure_outage_ms(
     vlans: u8,
     progress: &Progress,
 ) -> Result<f64> {
-    let active = RouterPair::wait_until_ready(
-        pair,
-        SessionCounts {
-            tcp_connections: TCP_CONNECTION_COUNT,
-            idle_udp_sessions: 0,
-        },
-        progress,
-    )?;
+    let active =
+        RouterPair::wait_until_ready(pair, SessionCounts::tcp(TCP_CONNECTION_COUNT), progress)?;
     let capture = pair.network().client.run(capture_arp)??;
     std::thread::sleep(PAUSE_BEFORE_NODE_FAILURE);
     let failed_at = pair.kill_router(active)?;

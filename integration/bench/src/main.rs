@@ -18,6 +18,7 @@ mod pair;
 mod peer;
 mod pppoe_failover;
 mod report;
+mod runner;
 mod sim;
 mod steal;
 mod switchover;
@@ -28,9 +29,9 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use lab::failure::EXIT_MISSING_PACKAGE;
+use lab::failure::{EXIT_MISSING_PACKAGE, OutputFormat};
 use lab::sandbox::PROGRAM_ENV_VAR;
 
 use bgp_takeover::BgpTakeoverArgs;
@@ -48,6 +49,8 @@ use idle::IdleArgs;
 use large_site::LargeSiteArgs;
 use multicast::MulticastArgs;
 use pppoe_failover::PppoeFailoverArgs;
+use report::OutputArgs;
+use runner::Benchmark;
 use sim::SimArgs;
 use switchover::SwitchoverArgs;
 use takeover::TakeoverArgs;
@@ -58,13 +61,18 @@ use tunnels::TunnelsArgs;
 #[command(name = "tandem-lab", bin_name = "tandem lab", version)]
 enum LabCommand {
     /// Benchmark Tandem against the equivalent Linux tools.
-    #[command(
-        subcommand,
-        after_help = "TANDEM_PROGRAM names another build of tandem to measure."
-    )]
-    Bench(BenchCommand),
+    Bench(BenchArgs),
     /// Simulate clusters with fault injection on a virtual network, clock and disk.
     Sim(SimArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "TANDEM_PROGRAM names another build of tandem to measure.")]
+struct BenchArgs {
+    #[command(subcommand)]
+    command: BenchCommand,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 /// The available benchmarks.
@@ -108,9 +116,38 @@ enum BenchCommand {
     Tunnels(TunnelsArgs),
 }
 
+impl BenchCommand {
+    fn benchmark(&self) -> &dyn Benchmark {
+        match self {
+            Self::BgpTakeover(it) => it,
+            Self::Clients(it) => it,
+            Self::Dns(it) => it,
+            Self::Failover(it) => it,
+            Self::Firewall(it) => it,
+            Self::Forwarding(it) => it,
+            Self::Gateway(it) => it,
+            Self::Idle(it) => it,
+            Self::LargeSite(it) => it,
+            Self::Multicast(it) => it,
+            Self::PppoeFailover(it) => it,
+            Self::SessionRecords(it) => it,
+            Self::SessionSetup(it) => it,
+            Self::Shaping(it) => it,
+            Self::Svr(it) => it,
+            Self::Switchover(it) => it,
+            Self::TakeoverAtScale(it) => it,
+            Self::Tunnels(it) => it,
+        }
+    }
+}
+
 fn main() -> ExitCode {
-    match LabCommand::parse() {
-        LabCommand::Bench(command) => run_benchmark(&command),
+    let matches = LabCommand::command().get_matches();
+    let name = matches
+        .subcommand_matches("bench")
+        .and_then(ArgMatches::subcommand_name);
+    match LabCommand::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
+        LabCommand::Bench(args) => run_benchmark(name.unwrap_or_default(), &args),
         LabCommand::Sim(args) => sim::run(&args),
     }
 }
@@ -136,42 +173,21 @@ fn select_program() -> anyhow::Result<()> {
     Err(again.env(PROGRAM_ENV_VAR, program).exec().into())
 }
 
-fn run_benchmark(command: &BenchCommand) -> ExitCode {
+fn run_benchmark(name: &str, BenchArgs { command, output }: &BenchArgs) -> ExitCode {
     if let Err(error) = select_program() {
-        eprintln!("error: {error:#}");
-        return ExitCode::from(EXIT_MISSING_PACKAGE);
+        let format = OutputFormat::from_json_flag(output.json);
+        return format.report_error(&format!("{error:#}"), EXIT_MISSING_PACKAGE);
     }
     if env!("TANDEM_OPT_LEVEL") != "3" && lab::sandbox::is_outside_sandbox() {
         eprintln!(
             "note: this build is not fully optimised; measure with 'cargo run --profile dist'"
         );
     }
-    match command {
-        BenchCommand::BgpTakeover(args) => bgp_takeover::run(args),
-        BenchCommand::Clients(args) => clients::run(args),
-        BenchCommand::Dns(args) => fast_path::dns::run(args),
-        BenchCommand::Failover(args) => failover::run(args),
-        BenchCommand::Forwarding(args) => forwarding::run(args),
-        BenchCommand::Gateway(args) => fast_path::gateway::run(args),
-        BenchCommand::Idle(args) => idle::run(args),
-        BenchCommand::LargeSite(args) => large_site::run(args),
-        BenchCommand::Multicast(args) => multicast::run(args),
-        BenchCommand::PppoeFailover(args) => pppoe_failover::run(args),
-        BenchCommand::Tunnels(args) => tunnels::run(args),
-        BenchCommand::SessionRecords(args) => fast_path::records::run(args),
-        BenchCommand::Firewall(args) => fast_path::firewall::run(args),
-        BenchCommand::SessionSetup(args) => fast_path::setup::run(args),
-        BenchCommand::Shaping(args) => fast_path::shaping::run(args),
-        BenchCommand::Svr(args) => fast_path::svr::run(args),
-        BenchCommand::Switchover(args) => switchover::run(args),
-        BenchCommand::TakeoverAtScale(args) => takeover::run(args),
-    }
+    runner::run(name, command.benchmark(), output)
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     /// What CHANGELOG.md lists as removed.
@@ -219,8 +235,10 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_and_json() {
-        let root = LabCommand::command();
+        let mut root = LabCommand::command();
+        root.build();
         let benchmarks = root.find_subcommand("bench").unwrap().get_subcommands();
+        let benchmarks = benchmarks.filter(|it| it.get_name() != "help");
         let benchmarks = benchmarks.map(|it| (format!("bench {}", it.get_name()), it));
         let sim = ("sim".to_owned(), root.find_subcommand("sim").unwrap());
         for (words, command) in benchmarks.chain([sim]) {

@@ -1,22 +1,19 @@
 //! `tandem lab bench multicast`: compares the outage of a multicast and a unicast stream in the same node failures.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use lab::failure::OutputFormat;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{CLIENT, PairNetwork, SERVER};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{RouterPair, SessionCounts, default_vrrp_site_options, start_tandem};
-use crate::report::{self, BenchCase, median};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Run};
 
 const MULTICAST_GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
 const STREAM_PORT: u16 = 5004;
@@ -42,51 +39,32 @@ Examples:
 pub(crate) struct MulticastArgs {
     /// Number of node failures.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=20))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
-pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        let [multicast, unicast] = measure_outages(args.rounds, sandbox)?;
-        let [ours, peer] = [&multicast, &unicast].map(|it| median(it).unwrap_or_default());
-        let target = format!(
-            "{ours:.1} ms against {peer:.1} ms for unicast (target {MAX_OUTAGE_RATIO_TO_UNICAST} x)"
+impl Benchmark for MulticastArgs {
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let [multicast, unicast] = measure_outages(self.rounds, run)?;
+        let name = "median multicast outage";
+        let case = BenchCase::times(
+            name,
+            &multicast,
+            "unicast",
+            &unicast,
+            MAX_OUTAGE_RATIO_TO_UNICAST,
         );
-        let case = BenchCase {
-            details: json!({ "multicast": multicast, "unicast": unicast }),
-            ..report::absolute_target_case(
-                "median multicast outage",
-                ours,
-                Some(("unicast", peer)),
-                (&target, ours <= peer * MAX_OUTAGE_RATIO_TO_UNICAST),
-            )
-        };
-        Ok(report::print_verdicts_and_json(
-            "multicast",
-            "ms",
-            &[case],
-            args.json,
-        ))
-    })
+        let details = json!({ "multicast": multicast, "unicast": unicast });
+        Ok(Report::new("ms", [case.details(details)]))
+    }
 }
 
 /// Fails the active node `rounds` times, and returns the outages of the multicast and of the unicast stream, in
 /// milliseconds.
-fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let mut testbed = start_tandem(
-        PairNetwork::build()?,
-        sandbox,
-        default_vrrp_site_options(),
-        MULTICAST_CONFIG,
-        clock,
-    )?;
+fn measure_outages(rounds: u8, run: &Run<'_>) -> Result<[Vec<f64>; 2]> {
+    let options = site_options(DEFAULT_ADVERT_INTERVAL_MS);
+    let mut testbed = run.start_pair(PairNetwork::build()?, options, MULTICAST_CONFIG)?;
     let pair: &mut dyn RouterPair = &mut testbed;
-    pair.wait_until_ready(SessionCounts::default(), &progress)?;
+    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
     let PairNetwork { client, server, .. } = pair.network();
     let [group, unicast] = [MULTICAST_GROUP, SERVER].map(|ip| SocketAddr::from((ip, STREAM_PORT)));
     let receivers = [
@@ -99,23 +77,16 @@ fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
     ];
     let mut outages = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
-        let active = pair.wait_until_ready(
-            SessionCounts {
-                tcp_connections: 0,
-                idle_udp_sessions: 1,
-            },
-            &progress,
-        )?;
-        wait_until_all_receive(&receivers, clock)?;
+        let active = pair.wait_until_ready(SessionCounts::udp(1), &run.progress)?;
+        wait_until_all_receive(&receivers, run.clock)?;
         let before = unix_nanos();
         pair.kill_router(active)?;
-        wait_until_all_receive(&receivers, clock)?;
+        wait_until_all_receive(&receivers, run.clock)?;
         for (outages, receiver) in outages.iter_mut().zip(&receivers) {
             outages.push(receiver.longest_outage_since(before).as_secs_f64() * 1e3);
         }
         pair.restart(active)?;
     }
-    progress.clear_spinner();
     Ok(outages)
 }
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
 use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::progress::Progress;
-use lab::sandbox::Sandbox;
 use lab::topology::{PairNetwork, Side, SiteOptions, files};
-use runtime::Clock;
+
+use crate::runner::Run;
 
 /// A pair of routers that can be failed and restarted.
 pub(super) trait RouterPair {
@@ -16,28 +17,24 @@ pub(super) trait RouterPair {
     fn network(&self) -> &PairNetwork;
     /// Waits until one router is active and the other could take over, with at least `copies` replicated sessions.
     /// Returns the active router.
-    fn wait_until_ready(
-        &mut self,
-        copies: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side>;
+    fn wait_until_ready(&mut self, copies: SessionCounts, progress: &Progress) -> Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
-    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64>;
+    fn kill_router(&mut self, side: Side) -> Result<u64>;
     /// Kills the processes of the router `side` and leaves its links up. Returns the time in Unix nanoseconds.
-    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64>;
+    fn kill_processes(&mut self, side: Side) -> Result<u64>;
     /// Stops the router `side` as a failure would, but without freeing its memory, which would load the measured cores.
     /// Returns the time in Unix nanoseconds.
-    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn suspend_router(&mut self, side: Side) -> Result<u64> {
         self.kill_router(side)
     }
     /// Requests a switchover from the active router `side`. Returns once the request is delivered or completed.
-    fn switch_over(&mut self, side: Side) -> anyhow::Result<()>;
+    fn switch_over(&mut self, side: Side) -> Result<()>;
     /// Makes the router `side` a standby again after it has handed over the active role.
-    fn return_to_standby(&mut self, side: Side) -> anyhow::Result<()>;
+    fn return_to_standby(&mut self, side: Side) -> Result<()>;
     /// Restarts the failed router `side`.
-    fn restart(&mut self, side: Side) -> anyhow::Result<()>;
+    fn restart(&mut self, side: Side) -> Result<()>;
     /// Fails if a process has exited unexpectedly.
-    fn check_running(&mut self) -> anyhow::Result<()>;
+    fn check_running(&mut self) -> Result<()>;
 }
 
 /// The numbers of sessions that both routers must have.
@@ -50,7 +47,20 @@ pub(super) struct SessionCounts {
 }
 
 impl SessionCounts {
-    /// The total number of sessions.
+    pub(super) const fn tcp(tcp_connections: u32) -> Self {
+        Self {
+            tcp_connections,
+            idle_udp_sessions: 0,
+        }
+    }
+
+    pub(super) const fn udp(idle_udp_sessions: u32) -> Self {
+        Self {
+            tcp_connections: 0,
+            idle_udp_sessions,
+        }
+    }
+
     pub(super) const fn total(self) -> u32 {
         self.tcp_connections.saturating_add(self.idle_udp_sessions)
     }
@@ -67,81 +77,71 @@ const REPLICATION_US_PER_SESSION: u64 = 50;
 /// The default advertisement interval of both Tandem and keepalived.
 pub(super) const DEFAULT_ADVERT_INTERVAL_MS: u16 = 1_000;
 
-/// The options for the lab's site with the default VRRP advertisement interval.
-pub(super) fn default_vrrp_site_options() -> SiteOptions {
+/// The lab's site with VRRP advertisements every `vrrp_interval_ms`.
+pub(super) fn site_options(vrrp_interval_ms: u16) -> SiteOptions {
     SiteOptions {
-        vrrp_interval_ms: DEFAULT_ADVERT_INTERVAL_MS,
+        vrrp_interval_ms,
         ..SiteOptions::default()
     }
 }
 
-/// Starts a new cluster on `network`, with `more` lines of configuration.
-pub(super) fn start_tandem(
-    network: PairNetwork,
-    sandbox: &Sandbox,
-    options: SiteOptions,
-    more: &str,
-    clock: Clock,
-) -> anyhow::Result<Testbed> {
-    start_tandem_with_config(
-        network,
-        sandbox,
-        options,
-        |site| [site, more].concat(),
-        clock,
-    )
-}
+impl Run<'_> {
+    /// Starts a new cluster on `network`, with `more` lines of configuration.
+    pub(super) fn start_pair(
+        &self,
+        network: PairNetwork,
+        options: SiteOptions,
+        more: &str,
+    ) -> Result<Testbed> {
+        self.start_pair_with_config(network, options, |site| [site, more].concat())
+    }
 
-/// Starts a new cluster on `network`, with the configuration that `rewrite` makes of the lab's.
-pub(super) fn start_tandem_with_config(
-    network: PairNetwork,
-    sandbox: &Sandbox,
-    options: SiteOptions,
-    rewrite: impl Fn(&str) -> String,
-    clock: Clock,
-) -> anyhow::Result<Testbed> {
-    let mut cluster = Cluster::create_without_starting(
-        network,
-        sandbox.program(),
-        sandbox.directory(),
-        |member, home| {
-            let mut files = files::member_files(member, home, options);
-            for file in files.iter_mut().filter(|it| it.name == "site.conf") {
-                file.text = rewrite(&file.text);
+    /// Starts a new cluster on `network`, with the configuration that `rewrite` makes of the lab's.
+    pub(super) fn start_pair_with_config(
+        &self,
+        network: PairNetwork,
+        options: SiteOptions,
+        rewrite: impl Fn(&str) -> String,
+    ) -> Result<Testbed> {
+        let mut cluster = Cluster::create_without_starting(
+            network,
+            self.sandbox.program(),
+            self.sandbox.directory(),
+            |member, home| {
+                let mut files = files::member_files(member, home, options);
+                for file in files.iter_mut().filter(|it| it.name == "site.conf") {
+                    file.text = rewrite(&file.text);
+                }
+                files
+            },
+        )?;
+        for member in Member::ALL {
+            let data = cluster.member_directory(member).join("data");
+            if data.exists() {
+                std::fs::remove_dir_all(data)?;
             }
-            files
-        },
-    )?;
-    for member in Member::ALL {
-        let data = cluster.member_directory(member).join("data");
-        if data.exists() {
-            std::fs::remove_dir_all(data)?;
+            cluster.start(member)?;
         }
-        cluster.start(member)?;
+        Ok(Testbed {
+            cluster,
+            clock: self.clock,
+            deployment: Deployment::DualNode,
+            takeovers_so_far: 0,
+        })
     }
-    Ok(Testbed {
-        cluster,
-        clock,
-        deployment: Deployment::DualNode,
-        takeovers_so_far: 0,
-    })
-}
 
-/// Polls `condition` until it holds, for at most [`READY_TIMEOUT`].
-pub(super) fn wait_until(
-    clock: Clock,
-    what: &str,
-    condition: impl Fn() -> bool,
-) -> anyhow::Result<()> {
-    let deadline = clock.now() + READY_TIMEOUT;
-    while !condition() {
-        anyhow::ensure!(
-            clock.now() < deadline,
-            "still waiting after {READY_TIMEOUT:?} for {what}"
-        );
-        std::thread::sleep(Duration::from_millis(50));
+    /// Polls `condition` until it holds, for at most [`READY_TIMEOUT`].
+    pub(super) fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
+        let deadline = self.clock.now() + READY_TIMEOUT;
+        while !condition() {
+            anyhow::ensure!(
+                self.clock.now() < deadline,
+                "still waiting after {READY_TIMEOUT:?} for {what}"
+            );
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 impl RouterPair for Testbed {
@@ -149,11 +149,7 @@ impl RouterPair for Testbed {
         Cluster::network(&self.cluster)
     }
 
-    fn wait_until_ready(
-        &mut self,
-        copies: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side> {
+    fn wait_until_ready(&mut self, copies: SessionCounts, progress: &Progress) -> Result<Side> {
         let time_limit = copies.extend_timeout_for_replication(READY_TIMEOUT);
         let active = self.wait_until_ready_within(time_limit, progress)?;
         self.wait_for_same_epoch(progress)?;
@@ -163,31 +159,31 @@ impl RouterPair for Testbed {
         Ok(active)
     }
 
-    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn kill_router(&mut self, side: Side) -> Result<u64> {
         Ok(self.cluster.kill_and_cut_links(side)?)
     }
 
-    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn kill_processes(&mut self, side: Side) -> Result<u64> {
         Ok(self.cluster.kill(Member::Node(side))?)
     }
 
-    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn suspend_router(&mut self, side: Side) -> Result<u64> {
         Ok(self.cluster.suspend_and_cut_links(side)?)
     }
 
-    fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
+    fn switch_over(&mut self, side: Side) -> Result<()> {
         Ok(self.cluster.command_client(side).switch_over()?)
     }
 
-    fn return_to_standby(&mut self, _side: Side) -> anyhow::Result<()> {
+    fn return_to_standby(&mut self, _side: Side) -> Result<()> {
         Ok(())
     }
 
-    fn restart(&mut self, side: Side) -> anyhow::Result<()> {
+    fn restart(&mut self, side: Side) -> Result<()> {
         Ok(self.cluster.restart_and_restore_links(side)?)
     }
 
-    fn check_running(&mut self) -> anyhow::Result<()> {
+    fn check_running(&mut self) -> Result<()> {
         Ok(self.cluster.check_running()?)
     }
 }

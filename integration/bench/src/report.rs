@@ -1,14 +1,23 @@
 //! The common report format of the benchmarks, including a description of the machine.
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 use comfy_table::Table;
 use comfy_table::presets::ASCII_MARKDOWN;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Table format.
+#[derive(Debug, Args)]
+pub(crate) struct OutputArgs {
+    /// Table format.
+    #[arg(long, global = true, value_enum, default_value_t)]
+    table: TableFormat,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+}
+
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
-pub(crate) enum TableFormat {
+enum TableFormat {
     /// Plain text for a terminal.
     #[default]
     Text,
@@ -16,98 +25,165 @@ pub(crate) enum TableFormat {
     Markdown,
 }
 
-impl TableFormat {
-    pub(super) fn print(self, mut table: Table) {
-        match self {
-            Self::Text => println!("\n{table}"),
-            Self::Markdown => {
-                let MachineInfo { cores, cpu, kernel } = read_machine_info();
+/// The results of one benchmark.
+pub(crate) struct Report {
+    unit: &'static str,
+    cases: Vec<BenchCase>,
+    table: Option<Table>,
+    /// What the lab or the protocol allows at best.
+    ceiling: Value,
+}
+
+impl Report {
+    pub(crate) fn new(unit: &'static str, cases: impl Into<Vec<BenchCase>>) -> Self {
+        Self {
+            unit,
+            cases: cases.into(),
+            table: None,
+            ceiling: Value::Null,
+        }
+    }
+
+    pub(crate) fn with_table(self, table: Table) -> Self {
+        Self {
+            table: Some(table).filter(|it| !it.is_empty()),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_ceiling(self, ceiling: Value) -> Self {
+        Self { ceiling, ..self }
+    }
+
+    /// Prints the table, the verdicts and the JSON object. Returns false if a target was missed.
+    pub(crate) fn print(self, bench: &str, output: &OutputArgs) -> bool {
+        let Self {
+            unit,
+            cases,
+            table,
+            ceiling,
+        } = self;
+        let machine = read_machine_info();
+        match (table, output.table) {
+            (None, _) => {}
+            (Some(table), TableFormat::Text) => println!("\n{table}"),
+            (Some(mut table), TableFormat::Markdown) => {
+                let MachineInfo { cores, cpu, kernel } = &machine;
                 table.load_style(ASCII_MARKDOWN);
                 println!("\nOn {cores} cores ({cpu}), Linux {kernel}:\n\n{table}\n");
             }
         }
+        for verdict in cases.iter().filter_map(BenchCase::verdict) {
+            println!("{verdict}");
+        }
+        let is_met = cases.iter().all(|case| case.pass != Some(false));
+        if output.json {
+            let pass = cases
+                .iter()
+                .all(|case| case.pass.is_some())
+                .then_some(is_met);
+            let object = json!({
+                "bench": bench, "unit": unit, "cases": cases, "machine": machine, "ceiling": ceiling,
+                "profile": measured_profile(), "pass": pass,
+            });
+            println!("{object}");
+        }
+        is_met
     }
 }
 
-/// One benchmark result: Tandem's value, the baseline's value and the target.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct BenchCase {
+/// One result: Tandem's value, the baseline's value and the target.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct BenchCase {
     #[serde(rename = "case")]
-    pub(super) name: String,
-    /// Tandem's value, or `None` if only the baseline was measured.
-    pub(super) ours: Option<f64>,
-    pub(super) peer: Option<f64>,
-    pub(super) peer_name: String,
+    pub(crate) name: String,
+    /// `None` if only the baseline was measured.
+    ours: Option<f64>,
+    peer: Option<f64>,
+    peer_name: String,
     /// Tandem's value divided by the baseline's.
-    pub(super) ratio: Option<f64>,
-    pub(super) bar: String,
-    /// Whether the target was met, or `None` if a side needed for the comparison was not measured.
-    pub(super) pass: Option<bool>,
-    /// Additional measurements for the JSON output.
-    pub(super) details: Value,
+    pub(crate) ratio: Option<f64>,
+    /// The result and its target, in words.
+    pub(crate) bar: String,
+    /// `None` if a side that the target needs was not measured.
+    pub(crate) pass: Option<bool>,
+    /// Further measurements. The list `missed` names the conditions that did not hold.
+    pub(crate) details: Value,
 }
 
-/// Builds a case with an absolute target, and optionally a baseline value for comparison.
-pub(super) fn absolute_target_case(
-    name: &str,
-    ours: f64,
-    peer: Option<(&str, f64)>,
-    (bar, pass): (&str, bool),
-) -> BenchCase {
-    BenchCase {
-        name: name.to_owned(),
-        ours: Some(ours),
-        peer: peer.map(|(_, value)| value),
-        peer_name: peer.map_or("", |(name, _)| name).to_owned(),
-        ratio: peer.map(|(_, value)| ours / value),
-        bar: bar.to_owned(),
-        pass: Some(pass),
-        details: Value::Null,
+impl BenchCase {
+    pub(crate) fn new(name: impl Into<String>, ours: impl Into<Option<f64>>) -> Self {
+        Self {
+            name: name.into(),
+            ours: ours.into(),
+            ..Self::default()
+        }
     }
-}
 
-/// Builds a case that compares two series of rates. Tandem's median must reach `target` times the baseline's.
-pub(super) fn ratio_to_baseline_case(
-    name: &str,
-    ours: &[f64],
-    (peer_name, peer): (&str, &[f64]),
-    target: f64,
-) -> BenchCase {
-    let [own, other] = [ours, peer].map(|rates| median(rates).unwrap_or_default());
-    let ratio = own / other;
-    let bar = format!("{own:.0} against {other:.0}, {ratio:.2} x {peer_name} (target {target:.2})");
-    BenchCase {
-        details: json!({ "ours": ours, "peer": peer }),
-        ..absolute_target_case(
-            name,
-            own,
-            Some((peer_name, other)),
-            (&bar, ratio.is_finite() && ratio >= target),
-        )
+    /// Compares two series of rates. Tandem's median must reach `target` times the baseline's.
+    pub(crate) fn rates(
+        name: &str,
+        ours: &[f64],
+        peer_name: &str,
+        peer: &[f64],
+        target: f64,
+    ) -> Self {
+        let [own, other] = [ours, peer].map(|rates| median(rates).unwrap_or_default());
+        let ratio = own / other;
+        let bar =
+            format!("{own:.0} against {other:.0}, {ratio:.2} x {peer_name} (target {target:.2})");
+        Self::new(name, own)
+            .against(peer_name, other)
+            .target(bar, ratio.is_finite() && ratio >= target)
+            .details(json!({ "ours": ours, "peer": peer }))
     }
-}
 
-/// Prints the verdict, and the JSON object if requested. Returns whether every target was met.
-pub(super) fn print_verdicts_and_json(
-    bench: &str,
-    unit: &str,
-    cases: &[BenchCase],
-    json: bool,
-) -> bool {
-    let passed = print_verdicts(cases);
-    if json {
-        println!("{}", json_report(bench, unit, cases, &Value::Null));
+    /// Compares two series of times. Tandem's median must not exceed `limit` times the baseline's.
+    pub(crate) fn times(
+        name: &str,
+        ours: &[f64],
+        peer_name: &str,
+        peer: &[f64],
+        limit: f64,
+    ) -> Self {
+        let [own, other] = [ours, peer].map(|times| median(times).unwrap_or_default());
+        let ratio = own / other;
+        let bar = format!(
+            "{own:.1} against {other:.1}, {ratio:.2} x {peer_name} (target at most {limit:.2})"
+        );
+        Self::rates(name, ours, peer_name, peer, limit).target(bar, ratio <= limit)
     }
-    passed
-}
 
-/// Builds the JSON result object of a benchmark.
-pub(super) fn json_report(bench: &str, unit: &str, cases: &[BenchCase], ceiling: &Value) -> Value {
-    json!({
-        "bench": bench, "unit": unit, "cases": cases, "machine": read_machine_info(), "ceiling": ceiling,
-        "profile": measured_profile(),
-        "pass": cases.iter().map(|case| case.pass).collect::<Option<Vec<_>>>().map(|all| all.iter().all(|pass| *pass)),
-    })
+    pub(crate) fn against(mut self, peer_name: &str, peer: impl Into<Option<f64>>) -> Self {
+        (self.peer_name, self.peer) = (peer_name.to_owned(), peer.into());
+        self.ratio = self.ours.zip(self.peer).map(|(ours, peer)| ours / peer);
+        self
+    }
+
+    pub(crate) fn target(self, bar: impl Into<String>, pass: impl Into<Option<bool>>) -> Self {
+        Self {
+            bar: bar.into(),
+            pass: pass.into(),
+            ..self
+        }
+    }
+
+    pub(crate) fn details(self, details: Value) -> Self {
+        Self { details, ..self }
+    }
+
+    fn verdict(&self) -> Option<String> {
+        let Self { name, bar, .. } = self;
+        let missed = self.details.get("missed").and_then(Value::as_array);
+        Some(match (self.pass?, missed) {
+            (true, _) => format!("{name}: {bar}: passed"),
+            (false, None) => format!("{name}: {bar}: MISSED"),
+            (false, Some(missed)) => {
+                let missed: Vec<_> = missed.iter().filter_map(Value::as_str).collect();
+                format!("{name}: MISSED: {}", missed.join("; "))
+            }
+        })
+    }
 }
 
 /// The build profile of the binary under test, which is known only for the one that was built beside this program.
@@ -118,16 +194,6 @@ fn measured_profile() -> &'static str {
         (Ok(sibling), Some(program)) if sibling == program => env!("TANDEM_PROFILE"),
         _ => "unknown",
     }
-}
-
-/// Prints whether each case met its target, and returns whether all did.
-pub(super) fn print_verdicts(cases: &[BenchCase]) -> bool {
-    let met = |case: &BenchCase| case.pass == Some(true);
-    for case in cases {
-        let outcome = if met(case) { "passed" } else { "MISSED" };
-        println!("{}: {}: {outcome}", case.name, case.bar);
-    }
-    cases.iter().all(met)
 }
 
 /// The properties of the machine that affect benchmark results.
@@ -166,9 +232,45 @@ pub(super) fn median(values: &[f64]) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
+/// The median of one figure of `rounds`, without the rounds that lack it.
+pub(crate) fn median_of<T, F: Into<Option<f64>>>(
+    rounds: &[T],
+    figure: impl Fn(&T) -> F,
+) -> Option<f64> {
+    let values: Vec<_> = rounds
+        .iter()
+        .filter_map(|round| figure(round).into())
+        .collect();
+    median(&values)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rates_must_reach_their_target_and_times_stay_within_it() {
+        let rates = |peer| BenchCase::rates("", &[1.0, 6.0, 7.0], "", &[peer], 1.5).pass;
+        assert_eq!([4.0, 4.1, 0.0].map(rates), [true, false, false].map(Some));
+        let times = |peer| BenchCase::times("", &[1.0, 6.0, 7.0], "", &[peer], 1.5).pass;
+        assert_eq!([4.0, 3.9, 0.0].map(times), [true, false, false].map(Some));
+    }
+
+    #[test]
+    fn only_a_missed_target_fails_the_report() {
+        let output = OutputArgs {
+            table: TableFormat::Text,
+            json: false,
+        };
+        let passes = |pass: Option<bool>| {
+            let cases = [Some(true), pass].map(|pass| BenchCase::new("", 1.0).target("", pass));
+            Report::new("", cases).print("", &output)
+        };
+        assert_eq!(
+            [Some(true), None, Some(false)].map(passes),
+            [true, true, false]
+        );
+    }
 
     #[test]
     fn median_handles_empty_odd_and_even_lengths() {

@@ -12,27 +12,6 @@ impl CpuTicks {
         Self::parse(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    pub(super) fn read_core(core: usize) -> Option<Self> {
-        let (stat, name) = (
-            std::fs::read_to_string("/proc/stat").ok()?,
-            format!("cpu{core} "),
-        );
-        Self::parse(stat.lines().find(|line| line.starts_with(&name))?)
-    }
-
-    /// Adds the ticks that elapsed between the readings `before` and `after`.
-    pub(super) const fn add_elapsed_ticks(&mut self, before: Self, after: Self) {
-        self.total += after.total.saturating_sub(before.total);
-        self.stolen += after.stolen.saturating_sub(before.stolen);
-    }
-
-    /// The fraction of CPU time that was stolen, from 0 to 1.
-    pub(super) fn stolen_fraction(self) -> f64 {
-        let [stolen, all] =
-            [self.stolen, self.total].map(|it| f64::from(u32::try_from(it).unwrap_or(u32::MAX)));
-        stolen / all.max(1.0)
-    }
-
     /// Prints a warning that steal time may explain `effects`, if it was at least 2 % since `before`.
     pub(super) fn warn_of_steal_time_since(before: Option<Self>, effects: &str) {
         if let Some(stolen @ 2..) = before.and_then(Self::percent_stolen_since) {
@@ -62,16 +41,6 @@ impl CpuTicks {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stolen_fraction_covers_only_added_intervals() {
-        let at = |total, stolen| CpuTicks { total, stolen };
-        let mut sum = CpuTicks::default();
-        assert!(sum.stolen_fraction() < 1e-9);
-        sum.add_elapsed_ticks(at(100, 50), at(110, 51));
-        sum.add_elapsed_ticks(at(200, 90), at(230, 99));
-        assert!((sum.stolen_fraction() - 0.25).abs() < 1e-9);
-    }
 
     #[test]
     fn parse_ignores_guest_time_and_requires_the_steal_field() {

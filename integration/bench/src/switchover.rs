@@ -7,30 +7,25 @@
 
 use core::fmt;
 use std::net::IpAddr;
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use comfy_table::Table;
-use runtime::Clock;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::failover::Implementation;
-use super::pair::{RouterPair, SessionCounts};
-use super::peer::{self, KeepalivedPair};
-use super::report::{BenchCase, json_report};
+use super::pair::{RouterPair, SessionCounts, site_options};
+use super::peer::{KEEPALIVED_REPORT_LABEL, KeepalivedPair};
+use super::report::{BenchCase, Report};
 use super::steal::CpuTicks;
-use lab::demo::testbed::Testbed;
-use lab::failure::OutputFormat;
+use crate::runner::{Benchmark, Program, Run};
 use lab::host::{Host, UnknownUnicastPolicy};
 use lab::load::{ECHO_PORT, TrafficLoad};
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::sys::run_pinned_to_one_core;
+use lab::topology::PairNetwork;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
-use lab::topology::{PairNetwork, SiteOptions};
 use lab::traffic::tap::{CapturedDatagramCounts, RouterPortCapture};
 use lab::traffic::{TcpOptions, UdpProbe, unix_nanos};
 
@@ -67,19 +62,16 @@ Examples:
 pub(crate) struct SwitchoverArgs {
     /// Switchovers of each side and address family.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub(crate) rounds: u8,
+    rounds: u8,
     /// TCP connections through the router that exchange data up to twice a second.
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
-    pub(crate) connections: u32,
+    connections: u32,
     /// Interval of VRRP advertisements in milliseconds, for both.
     #[arg(long, value_name = "MS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(10..=40_950))]
-    pub(crate) advertisement_interval: u16,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    advertisement_interval: u16,
     /// Measure one side only.
     #[arg(long, value_enum)]
-    pub(crate) only: Option<Implementation>,
+    only: Option<Implementation>,
 }
 
 /// The packet loss, reordering and TCP impact of one switchover.
@@ -122,74 +114,39 @@ impl fmt::Display for SwitchoverImpact {
     }
 }
 
-/// Runs the switchover benchmark. Must be called before the process starts any thread.
-pub(crate) fn run(args: &SwitchoverArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if args.only != Some(Implementation::Ours)
-        && let Err(missing) = peer::check_installed()
-    {
-        return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
+impl Benchmark for SwitchoverArgs {
+    fn programs(&self) -> Vec<Program> {
+        Implementation::programs(self.only)
     }
-    sandbox::run_sandboxed(audience, |sandbox| run_benchmark(args, sandbox))
-}
 
-fn run_benchmark(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), CpuTicks::read_all_cores());
-    let interval = args.advertisement_interval;
-    let (mut ours, mut theirs) = Default::default();
-    if args.only != Some(Implementation::Peer) {
-        progress.print_step("Tandem");
-        let options = SiteOptions {
-            vrrp_interval_ms: interval,
-            ..SiteOptions::default()
-        };
-        let mut pair = Testbed::build_with_unknown_unicast(
-            UnknownUnicastPolicy::Block,
-            sandbox,
-            options,
-            clock,
-            &progress,
-        )?;
-        ours = measure_ipv4_and_ipv6(&mut pair, args, clock, &progress).context("Tandem")?;
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let (interval, before) = (self.advertisement_interval, CpuTicks::read_all_cores());
+        let (mut ours, mut theirs) = Default::default();
+        if self.only != Some(Implementation::Peer) {
+            run.step("Tandem");
+            let mut pair = run.start_pair(PairNetwork::build()?, site_options(interval), "")?;
+            ours = measure_ipv4_and_ipv6(&mut pair, self, run).context("Tandem")?;
+        }
+        if self.only != Some(Implementation::Ours) {
+            run.step(KEEPALIVED_REPORT_LABEL);
+            let mut pair = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, 0)?;
+            theirs =
+                measure_ipv4_and_ipv6(&mut pair, self, run).context(KEEPALIVED_REPORT_LABEL)?;
+        }
+        CpuTicks::warn_of_steal_time_since(before, "gaps, and packets that wait in the old node,");
+        let table = results_table([("Tandem", &ours), (KEEPALIVED_REPORT_LABEL, &theirs)]);
+        let case = switchover_case(&ours.concat(), &theirs.concat());
+        Ok(Report::new("packets", [case]).with_table(table))
     }
-    if args.only != Some(Implementation::Ours) {
-        progress.print_step(peer::KEEPALIVED_REPORT_LABEL);
-        let mut pair =
-            KeepalivedPair::build(UnknownUnicastPolicy::Block, sandbox, interval, 0, clock)?;
-        theirs = measure_ipv4_and_ipv6(&mut pair, args, clock, &progress)
-            .context(peer::KEEPALIVED_REPORT_LABEL)?;
-    }
-    progress.clear_spinner();
-    CpuTicks::warn_of_steal_time_since(before, "gaps, and packets that wait in the old node,");
-    println!(
-        "\n{}",
-        results_table([("Tandem", &ours), (peer::KEEPALIVED_REPORT_LABEL, &theirs)])
-    );
-    let (ours, theirs) = (ours.concat(), theirs.concat());
-    let case = switchover_case(&ours, &theirs);
-    if let Some(pass) = case.pass {
-        let word = if pass { "passed" } else { "MISSED" };
-        println!("{}: {}: {word}", case.name, case.bar);
-    }
-    let pass = case.pass.unwrap_or(true);
-    if args.json {
-        println!(
-            "{}",
-            json_report("switchover", "packets", &[case], &Value::Null)
-        );
-    }
-    Ok(pass)
 }
 
 /// Measures switchovers with an IPv4 probe, then with an IPv6 probe.
 fn measure_ipv4_and_ipv6(
     pair: &mut impl RouterPair,
     args: &SwitchoverArgs,
-    clock: Clock,
-    progress: &Progress,
-) -> anyhow::Result<[Vec<SwitchoverImpact>; 2]> {
-    pair.wait_until_ready(SessionCounts::default(), progress)?;
+    run: &Run<'_>,
+) -> Result<[Vec<SwitchoverImpact>; 2]> {
+    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
     // Let the links accept XDP redirects, as real NICs do, so that offloaded sessions stay in the kernel.
     pair.network().enable_xdp_redirect()?;
     std::thread::sleep(DEVICE_CHANGE_DETECTION_TIME);
@@ -198,19 +155,19 @@ fn measure_ipv4_and_ipv6(
         ..TcpOptions::new((SERVER, ECHO_PORT).into(), args.connections)
     };
     let load = run_pinned_to_one_core(|| {
-        TrafficLoad::start_with_tcp_options(pair.network(), options, clock, progress)
+        TrafficLoad::start_with_tcp_options(pair.network(), options, run.clock, &run.progress)
     })??;
-    let mut by = |server| measure_switchovers(pair, (&load, server), args.rounds, clock, progress);
+    let mut by = |server| measure_switchovers(pair, &load, server, args.rounds, run);
     Ok([by(SERVER.into())?, by(SERVER_V6.into())?])
 }
 
 fn measure_switchovers(
     pair: &mut impl RouterPair,
-    (load, server): (&TrafficLoad, IpAddr),
+    load: &TrafficLoad,
+    server: IpAddr,
     rounds: u8,
-    clock: Clock,
-    progress: &Progress,
-) -> anyhow::Result<Vec<SwitchoverImpact>> {
+    run: &Run<'_>,
+) -> Result<Vec<SwitchoverImpact>> {
     let client = &pair.network().client;
     let probe = run_pinned_to_one_core(|| {
         UdpProbe::start(client, (server, ECHO_PORT).into(), PROBE_INTERVAL)
@@ -219,18 +176,16 @@ fn measure_switchovers(
     let mut costs = Vec::new();
     for number in 1..=rounds {
         let before = load.tcp.report();
-        let copies = SessionCounts {
-            tcp_connections: u32::try_from(before.alive).unwrap_or(u32::MAX),
-            idle_udp_sessions: 0,
-        };
-        let active = pair.wait_until_ready(copies, progress)?;
+        let copies = SessionCounts::tcp(u32::try_from(before.alive).unwrap_or(u32::MAX));
+        let active = pair.wait_until_ready(copies, &run.progress)?;
         std::thread::sleep(PAUSE_BEFORE_SWITCHOVER);
         let resent = retransmitted_segments(pair.network())?;
         let passage = tap.counts();
         let (started, overtaken) = (unix_nanos(), probe.timeline().reordered_reply_count());
         pair.switch_over(active)?;
         load.tcp.start_liveness_check();
-        let after = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
+        let after =
+            load.wait_until_tcp_resumes(run.clock, &run.progress, || pair.check_running())?;
         let until = unix_nanos();
         std::thread::sleep(LATE_PROBE_REPLY_WAIT);
         let seen = probe.timeline().report_between(started, until);
@@ -245,7 +200,7 @@ fn measure_switchovers(
             tcp_resent: retransmitted_segments(pair.network())? - resent,
         };
         let name = active.name();
-        progress.print_step(&format!("round {number}, away from router {name}: {cost}"));
+        run.step(&format!("round {number}, away from router {name}: {cost}"));
         costs.push(cost);
         pair.return_to_standby(active)?;
     }
@@ -253,7 +208,7 @@ fn measure_switchovers(
 }
 
 /// The total TCP segments that the client and server kernels have retransmitted.
-fn retransmitted_segments(network: &PairNetwork) -> anyhow::Result<u64> {
+fn retransmitted_segments(network: &PairNetwork) -> Result<u64> {
     let of = |host: &Host| {
         let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/snmp"))??;
         let mut rows = table.lines().filter(|row| row.starts_with("Tcp:"));
@@ -276,18 +231,14 @@ fn switchover_case(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> Be
         let lost = f64::from(u32::try_from(lost).unwrap_or(u32::MAX));
         (!costs.is_empty()).then_some(lost)
     };
-    BenchCase {
-        name: "planned switchovers, 10 000 packets a second".to_owned(),
-        ours: lost(ours),
-        peer: lost(theirs),
-        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
-        // A ratio is meaningless when the expected loss is zero.
-        ratio: None,
-        bar: "no packet of ours is lost or reordered by a router, and no TCP connection dies"
-            .to_owned(),
-        pass: (!ours.is_empty()).then(|| ours.iter().all(SwitchoverImpact::is_hitless)),
-        details: json!({ "statistic": "packets lost in all rounds", "ours": ours, "peer": theirs }),
-    }
+    let bar = "no packet of ours is lost or reordered by a router, and no TCP connection dies";
+    let pass = (!ours.is_empty()).then(|| ours.iter().all(SwitchoverImpact::is_hitless));
+    let mut case = BenchCase::new("planned switchovers, 10 000 packets a second", lost(ours))
+        .against(KEEPALIVED_REPORT_LABEL, lost(theirs))
+        .target(bar, pass);
+    // A ratio is meaningless when the expected loss is zero.
+    case.ratio = None;
+    case.details(json!({ "statistic": "packets lost in all rounds", "ours": ours, "peer": theirs }))
 }
 
 fn results_table(sides: [(&str, &[Vec<SwitchoverImpact>; 2]); 2]) -> Table {

@@ -4,29 +4,24 @@ mod vpn;
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::demo::testbed::{READY_TIMEOUT, Testbed};
-use lab::failure::OutputFormat;
 use lab::load::ECHO_PORT;
 use lab::process::Process;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::CLIENT;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
-use runtime::Clock;
 use serde_json::json;
 
 use crate::clients::workload::iperf_mbps;
 use crate::clients::{LINUX_ROUTER_LABEL, LinkOffloadMode, build_linux_router};
-use crate::pair::{RouterPair, SessionCounts, default_vrrp_site_options, start_tandem, wait_until};
-use crate::peer::{check_programs, program_path};
-use crate::report::{
-    BenchCase, absolute_target_case, median, print_verdicts_and_json, ratio_to_baseline_case,
-};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::peer::program_path;
+use crate::report::{BenchCase, Report, median};
+use crate::runner::{Benchmark, Program, Run};
 use vpn::{Protocol, Remote, Vpn};
 
 const MIN_THROUGHPUT_RATIO: f64 = 0.85;
@@ -65,16 +60,13 @@ pub(crate) struct TunnelsArgs {
     measure: Vec<Measurement>,
     /// WireGuard peers during the node failures.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
-    pub(crate) peers: u8,
+    peers: u8,
     /// Duration of each transfer.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub(crate) seconds: u8,
+    seconds: u8,
     /// Transfers per direction and router, and node failures. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
@@ -85,64 +77,46 @@ enum Measurement {
     Outage,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &TunnelsArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = check_programs(&REQUIRED_PROGRAMS) {
-        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+impl Benchmark for TunnelsArgs {
+    fn programs(&self) -> Vec<Program> {
+        REQUIRED_PROGRAMS.into()
     }
-    sandbox::run_sandboxed(audience, |sandbox| {
-        let clock = Clock::start();
-        let bench = Bench {
-            args,
-            sandbox,
-            clock,
-            progress: Progress::new(clock),
-        };
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let bench = Bench { args: self, run };
         let mut cases = Vec::new();
-        for &protocol in &args.protocols {
-            for measurement in &args.measure {
+        for &protocol in &self.protocols {
+            for measurement in &self.measure {
                 match measurement {
                     Measurement::Throughput => cases.extend(bench.compare_throughput(protocol)?),
                     Measurement::Outage => cases.push(bench.measure_outage(protocol)?),
                 }
             }
         }
-        bench.progress.clear_spinner();
-        Ok(print_verdicts_and_json(
-            "tunnels",
-            "Mbit/s or ms",
-            &cases,
-            args.json,
-        ))
-    })
+        Ok(Report::new("Mbit/s or ms", cases))
+    }
 }
 
 struct Bench<'a> {
     args: &'a TunnelsArgs,
-    sandbox: &'a Sandbox,
-    clock: Clock,
-    progress: Progress,
+    run: &'a Run<'a>,
 }
 
 impl Bench<'_> {
     fn start_pair(&self, vpn: &Vpn) -> Result<Testbed> {
         let network = PairNetwork::build()?;
         LinkOffloadMode::Offloads.apply(&network)?;
-        let mut pair = start_tandem(
-            network,
-            self.sandbox,
-            default_vrrp_site_options(),
-            &vpn.tandem_config(),
-            self.clock,
-        )?;
-        pair.wait_until_ready(&self.progress)?;
+        let options = site_options(DEFAULT_ADVERT_INTERVAL_MS);
+        let mut pair = self
+            .run
+            .start_pair(network, options, &vpn.tandem_config())?;
+        pair.wait_until_ready(&self.run.progress)?;
         Ok(pair)
     }
 
     fn compare_throughput(&self, protocol: Protocol) -> Result<Vec<BenchCase>> {
         let (vpn, name) = (Vpn::new(protocol, 1)?, protocol.name());
-        self.progress.print_step(&format!("{name} through Tandem"));
+        self.run.step(&format!("{name} through Tandem"));
         let pair = self.start_pair(&vpn)?;
         let ours = self.measure_rates(&vpn, pair.network())?;
         let implementation = pair
@@ -157,20 +131,22 @@ impl Bench<'_> {
             );
             return Ok(Vec::new());
         }
-        self.progress
-            .print_step(&format!("{name} through {LINUX_ROUTER_LABEL}"));
+        self.run
+            .step(&format!("{name} through {LINUX_ROUTER_LABEL}"));
         let network = build_linux_router()?;
         LinkOffloadMode::Offloads.apply(&network)?;
         let _daemon =
-            vpn.start_on_linux_router(&network.node(Side::A).host, self.sandbox.directory())?;
+            vpn.start_on_linux_router(&network.node(Side::A).host, self.run.sandbox.directory())?;
         let rates = ours.into_iter().zip(self.measure_rates(&vpn, &network)?);
         let cases = rates
             .zip(["upload", "download"])
             .map(|((ours, linux), direction)| {
-                ratio_to_baseline_case(
-                    &format!("{name} {direction}, Mbit/s"),
+                let name = format!("{name} {direction}, Mbit/s");
+                BenchCase::rates(
+                    &name,
                     &ours,
-                    (LINUX_ROUTER_LABEL, &linux),
+                    LINUX_ROUTER_LABEL,
+                    &linux,
                     MIN_THROUGHPUT_RATIO,
                 )
             });
@@ -179,32 +155,26 @@ impl Bench<'_> {
 
     /// The rates of each round from the LAN to the peer, and those of the other direction.
     fn measure_rates(&self, vpn: &Vpn, network: &PairNetwork) -> Result<[Vec<f64>; 2]> {
-        let remotes = vpn.start_remotes(&network.server, self.sandbox.directory())?;
+        let remotes = vpn.start_remotes(&network.server, self.run.sandbox.directory())?;
         self.probe_until_all_answer(&probe_socket(network)?, &remotes)?;
         let remote = remotes.first().context("no peer")?;
-        let log = self.sandbox.directory().join("iperf3.log");
+        let log = self.run.sandbox.directory().join("iperf3.log");
         std::fs::write(&log, "")?;
         let mut command = Command::new(program_path("iperf3")?);
         command.args(["--server", "--forceflush"]);
         let server = Process::start(&remote.host, "iperf3", command, &log)?;
-        let [mut upload, mut download] = [Vec::new(), Vec::new()];
-        for _ in 0..self.args.rounds {
-            for (rates, options) in [
-                (&mut upload, [].as_slice()),
-                (&mut download, &["--reverse"]),
-            ] {
-                wait_until(self.clock, "iperf3 to listen", || {
-                    server.log_tail(2).contains("listening")
-                })?;
-                rates.push(iperf_mbps(
-                    &network.client,
-                    remote.inner_address,
-                    self.args.seconds,
-                    options,
-                )?);
-            }
-        }
-        Ok([upload, download])
+        let directions = [[].as_slice(), &["--reverse"]];
+        self.run.alternate(self.args.rounds, directions, |options| {
+            self.run.wait_until("iperf3 to listen", || {
+                server.log_tail(2).contains("listening")
+            })?;
+            iperf_mbps(
+                &network.client,
+                remote.inner_address,
+                self.args.seconds,
+                options,
+            )
+        })
     }
 
     /// Probes each peer until it answers. Steady probes of hundreds of peers would load the cores that the pair needs.
@@ -215,14 +185,14 @@ impl Bench<'_> {
             .collect();
         // The payload tells the replies from those of an earlier call.
         let (payload, mut reply) = (unix_nanos().to_be_bytes(), [0; 8]);
-        let (mut send_at, deadline) = (self.clock.now(), self.clock.now() + READY_TIMEOUT);
+        let (mut send_at, deadline) = (self.run.clock.now(), self.run.clock.now() + READY_TIMEOUT);
         while !silent.is_empty() {
-            if self.clock.now() >= send_at {
+            if self.run.clock.now() >= send_at {
                 ensure!(send_at < deadline, "{} peers do not answer", silent.len());
                 for peer in &silent {
                     socket.send_to(&payload, peer)?;
                 }
-                send_at = self.clock.now() + PROBE_INTERVAL;
+                send_at = self.run.clock.now() + PROBE_INTERVAL;
             }
             if let Ok((_, peer)) = socket.recv_from(&mut reply)
                 && reply == payload
@@ -239,33 +209,23 @@ impl Bench<'_> {
             Protocol::Ipsec => (1, 2_000.0),
         };
         let name = format!("{} outage, {peers} connected", protocol.name());
-        self.progress.print_step(&name);
+        self.run.step(&name);
         let vpn = Vpn::new(protocol, peers)?;
         let mut pair = self.start_pair(&vpn)?;
-        let remotes = vpn.start_remotes(&pair.network().server, self.sandbox.directory())?;
-        let mut outages = Vec::new();
-        for round in 1..=self.args.rounds {
-            let outage_ms = self.fail_active_node(&mut pair, &remotes)?;
-            self.progress
-                .print_step(&format!("failure {round}: {outage_ms:.0} ms"));
-            outages.push(outage_ms);
-        }
+        let remotes = vpn.start_remotes(&pair.network().server, self.run.sandbox.directory())?;
+        let fail = || self.fail_active_node(&mut pair, &remotes);
+        let outages = self.run.rounds(self.args.rounds, fail)?;
         drop_in_parallel(remotes);
         let ours = median(&outages).context("no round was measured")?;
         let target = format!("{ours:.0} ms (target under {target_ms})");
-        Ok(BenchCase {
-            details: json!({ "ours": outages }),
-            ..absolute_target_case(&name, ours, None, (&target, ours < target_ms))
-        })
+        let case = BenchCase::new(name, ours).target(target, ours < target_ms);
+        Ok(case.details(json!({ "ours": outages })))
     }
 
     /// Fails and restarts the active node. Returns the milliseconds until the last peer has answered again.
     fn fail_active_node(&self, pair: &mut Testbed, remotes: &[Remote]) -> Result<f64> {
-        let sessions = SessionCounts {
-            tcp_connections: 0,
-            idle_udp_sessions: u32::try_from(remotes.len())?,
-        };
-        let active = RouterPair::wait_until_ready(pair, sessions, &self.progress)?;
+        let sessions = SessionCounts::udp(u32::try_from(remotes.len())?);
+        let active = RouterPair::wait_until_ready(pair, sessions, &self.run.progress)?;
         let socket = probe_socket(pair.network())?;
         self.probe_until_all_answer(&socket, remotes)?;
         std::thread::sleep(PAUSE_BEFORE_FAILURE);

@@ -6,30 +6,25 @@ mod scenario;
 mod script;
 pub(super) mod trial;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
-use runtime::Clock;
 use serde_json::json;
 
-use super::pair::start_tandem;
-use super::peer::{self, KeepalivedPair};
-use super::report::{BenchCase, json_report, median};
-use lab::failure::OutputFormat;
+use super::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair};
+use super::report::{BenchCase, Report};
 use lab::host::UnknownUnicastPolicy;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::{PairNetwork, SiteOptions};
 
 pub(crate) use self::scenario::Scenario;
 use self::trial::{
     RoundResult, TrialParameters, all_tcp_survived, append_trial_results, max_value,
-    median_return_delay_ms, median_takeover_ms, results_table, run_trial, v4_outages_ms,
+    median_outage_ms, median_return_delay_ms, median_takeover_ms, results_table, run_trial,
     v6_outage_in_tolerance,
 };
 use super::steal::CpuTicks;
+use crate::runner::{Benchmark, Program, Run};
 
 /// The target for the median outage and takeover time after a node failure at default timers.
 const MAX_NODE_FAILURE_MS: f64 = 50.0;
@@ -56,42 +51,38 @@ Examples:
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
   tandem lab bench failover --scenario random --rounds 100 --seed 7"
 )]
-#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct FailoverArgs {
     /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
-    pub(crate) scenario: Vec<Scenario>,
+    scenario: Vec<Scenario>,
     /// Run all scenarios in turn.
     #[arg(long, conflicts_with = "scenario")]
-    pub(crate) every_scenario: bool,
+    every_scenario: bool,
     /// Rounds per scenario and implementation.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=100))]
-    pub(crate) rounds: u8,
+    rounds: u8,
     /// Seed of the first random fault sequence. Each round uses the next seed.
     #[arg(long, value_name = "N", default_value_t = 1)]
-    pub(crate) seed: u64,
+    seed: u64,
     /// TCP connections through the router.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
-    pub(crate) connections: u32,
+    connections: u32,
     /// Interval of VRRP advertisements in milliseconds, for both implementations.
     #[arg(long, value_name = "MS", default_value_t = 10, default_value_if("default_timers", "true", "1000"), value_parser = clap::value_parser!(u16).range(10..=40_950))]
-    pub(crate) advertisement_interval: u16,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    advertisement_interval: u16,
     /// Flood unknown unicast to the routers. A Linux standby then forwards before it has taken over; by default Tandem drops these frames, as RFC 9568 requires.
     #[arg(long)]
-    pub(crate) flooding: bool,
+    flooding: bool,
     /// Set Tandem's forward-flooded, with --flooding. Its outage must then not exceed the peer's.
     #[arg(long, value_name = "MODE", requires = "flooding", value_parser = ["suspect", "always"])]
-    pub(crate) forward_flooded: Option<String>,
+    forward_flooded: Option<String>,
     /// Use the default advertisement interval of both implementations, 1 s. Tandem's outage and takeover after a node
     /// failure must then take at most 50 ms.
     #[arg(long, conflicts_with = "advertisement_interval")]
-    pub(crate) default_timers: bool,
+    default_timers: bool,
     /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
-    pub(crate) only: Option<Implementation>,
+    only: Option<Implementation>,
 }
 
 impl FailoverArgs {
@@ -149,6 +140,16 @@ pub(crate) enum Implementation {
     Peer,
 }
 
+impl Implementation {
+    /// The programs that a benchmark needs with this value of `--only`.
+    pub(crate) fn programs(only: Option<Self>) -> Vec<Program> {
+        match only {
+            Some(Self::Ours) => Vec::new(),
+            Some(Self::Peer) | None => KEEPALIVED_PROGRAMS.into(),
+        }
+    }
+}
+
 /// The results of one scenario, per round, for Tandem and for keepalived. A list is empty if that implementation was
 /// not measured.
 struct ScenarioResults {
@@ -163,135 +164,108 @@ impl ScenarioResults {
         [
             (format!("{name}: Tandem"), &self.tandem_rounds),
             (
-                format!("{name}: {}", peer::KEEPALIVED_REPORT_LABEL),
+                format!("{name}: {KEEPALIVED_REPORT_LABEL}"),
                 &self.keepalived_rounds,
             ),
         ]
     }
 }
 
-/// Runs the failover comparison of Tandem with keepalived. Must be called before the process starts any thread.
-pub(crate) fn run(args: &FailoverArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if args.only != Some(Implementation::Ours)
-        && let Err(missing) = peer::check_installed()
-    {
-        return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
+impl Benchmark for FailoverArgs {
+    fn programs(&self) -> Vec<Program> {
+        Implementation::programs(self.only)
     }
-    sandbox::run_sandboxed(audience, |sandbox| run_comparison(args, sandbox))
-}
 
-fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), CpuTicks::read_all_cores());
-    let empty = |scenario: &Scenario| ScenarioResults {
-        scenario: *scenario,
-        tandem_rounds: Vec::new(),
-        keepalived_rounds: Vec::new(),
-    };
-    let mut outcomes: Vec<_> = args.scenarios().iter().map(empty).collect();
-    if args.only != Some(Implementation::Peer) {
-        progress.print_step("Tandem");
-        let options = SiteOptions {
-            vrrp_interval_ms: args.advertisement_interval,
-            tracks_server_reachability: true,
-            tracks_client_reachability: args.scenarios().contains(&Scenario::Halves),
-            ..SiteOptions::default()
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let before = CpuTicks::read_all_cores();
+        let empty = |scenario: &Scenario| ScenarioResults {
+            scenario: *scenario,
+            tandem_rounds: Vec::new(),
+            keepalived_rounds: Vec::new(),
         };
-        let setting = |mode| {
-            format!("config authority router pair redundancy-group pair forward-flooded {mode}\n")
-        };
-        let more = args.forward_flooded.as_ref().map_or_default(setting);
-        let network = PairNetwork::build_with_unknown_unicast(args.unknown_unicast())?;
-        let mut pair = start_tandem(network, sandbox, options, &more, clock)?;
-        for outcome in &mut outcomes {
-            let trial = args.trial_for(outcome.scenario);
-            outcome.tandem_rounds =
-                run_trial(&mut pair, trial, clock, &progress).context("Tandem")?;
-        }
-    }
-    if args.only != Some(Implementation::Ours) {
-        progress.print_step(peer::KEEPALIVED_REPORT_LABEL);
-        let interval = args.advertisement_interval;
-        let mut pair = KeepalivedPair::build(args.unknown_unicast(), sandbox, interval, 0, clock)?;
-        for outcome in &mut outcomes {
-            let trial = args.trial_for(outcome.scenario);
-            let completed = &mut outcome.keepalived_rounds;
-            let measured = append_trial_results(completed, &mut pair, trial, clock, &progress);
-            // keepalived with conntrackd does not always recover all connections. Keep its completed rounds and
-            // Tandem's results.
-            if let (Err(error), rounds @ 1..) = (&measured, outcome.keepalived_rounds.len()) {
-                let why = error.to_string();
-                let why = why.lines().next().unwrap_or_default();
-                progress.print_step(&format!(
-                    "stopped measuring {} after {rounds} rounds: {why}",
-                    peer::KEEPALIVED_REPORT_LABEL
-                ));
-                break;
+        let mut outcomes: Vec<_> = self.scenarios().iter().map(empty).collect();
+        if self.only != Some(Implementation::Peer) {
+            run.step("Tandem");
+            let options = SiteOptions {
+                vrrp_interval_ms: self.advertisement_interval,
+                tracks_server_reachability: true,
+                tracks_client_reachability: self.scenarios().contains(&Scenario::Halves),
+                ..SiteOptions::default()
+            };
+            let setting = |mode| {
+                format!(
+                    "config authority router pair redundancy-group pair forward-flooded {mode}\n"
+                )
+            };
+            let more = self.forward_flooded.as_ref().map_or_default(setting);
+            let network = PairNetwork::build_with_unknown_unicast(self.unknown_unicast())?;
+            let mut pair = run.start_pair(network, options, &more)?;
+            for outcome in &mut outcomes {
+                let trial = self.trial_for(outcome.scenario);
+                outcome.tandem_rounds = run_trial(&mut pair, trial, run).context("Tandem")?;
             }
-            measured.context(peer::KEEPALIVED_REPORT_LABEL)?;
         }
-    }
-    progress.clear_spinner();
-    CpuTicks::warn_of_steal_time_since(before, "gaps and false takeovers");
-    Ok(print_report(args, &outcomes))
-}
-
-/// Prints the results, and returns whether all evaluated targets were met.
-fn print_report(args: &FailoverArgs, outcomes: &[ScenarioResults]) -> bool {
-    println!(
-        "\n{}",
-        results_table(
-            &outcomes
-                .iter()
-                .flat_map(ScenarioResults::table_rows)
-                .collect::<Vec<_>>()
-        )
-    );
-    let mut cases: Vec<_> = outcomes
-        .iter()
-        .map(|outcome| evaluate_scenario(args, outcome))
-        .collect();
-    for (case, outcome) in cases.iter().zip(outcomes) {
-        match case.pass {
-            Some(true) => println!("{}: {}: passed", case.name, case.bar),
-            Some(false) => println!(
-                "{}: MISSED: {}",
-                case.name,
-                missed_targets(args, outcome).join("; ")
-            ),
-            None => {}
+        if self.only != Some(Implementation::Ours) {
+            measure_keepalived(self, &mut outcomes, run)?;
         }
-    }
-    for case in outcomes.iter().filter_map(evaluate_return_delay) {
-        if let Some(pass) = case.pass {
-            let verdict = if pass { "passed" } else { "MISSED" };
-            println!("{}: {}: {verdict}", case.name, case.bar);
-        }
-        cases.push(case);
-    }
-    if args.json {
+        CpuTicks::warn_of_steal_time_since(before, "gaps and false takeovers");
+        let rows: Vec<_> = outcomes
+            .iter()
+            .flat_map(ScenarioResults::table_rows)
+            .collect();
+        let outages = outcomes.iter().map(|it| evaluate_scenario(self, it));
+        let cases: Vec<_> = outages
+            .chain(outcomes.iter().filter_map(evaluate_return_delay))
+            .collect();
         let ceiling = json!({
-            "active_down_interval_ms": 3.6 * f64::from(args.advertisement_interval),
+            "active_down_interval_ms": 3.6 * f64::from(self.advertisement_interval),
             "meaning": "RFC 9568 detection time at priority 100",
         });
-        println!("{}", json_report("failover", "ms", &cases, &ceiling));
+        Ok(Report::new("ms", cases)
+            .with_table(results_table(&rows))
+            .with_ceiling(ceiling))
     }
-    cases.iter().all(|case| case.pass != Some(false))
+}
+
+fn measure_keepalived(
+    args: &FailoverArgs,
+    outcomes: &mut [ScenarioResults],
+    run: &Run<'_>,
+) -> Result<()> {
+    run.step(KEEPALIVED_REPORT_LABEL);
+    let interval = args.advertisement_interval;
+    let mut pair = KeepalivedPair::build(run, args.unknown_unicast(), interval, 0)?;
+    for outcome in outcomes {
+        let trial = args.trial_for(outcome.scenario);
+        let completed = &mut outcome.keepalived_rounds;
+        let measured = append_trial_results(completed, &mut pair, trial, run);
+        // keepalived with conntrackd does not always recover all connections. Keep its completed rounds and
+        // Tandem's results.
+        if let (Err(error), rounds @ 1..) = (&measured, outcome.keepalived_rounds.len()) {
+            let why = error.to_string();
+            let why = why.lines().next().unwrap_or_default();
+            run.step(&format!(
+                "stopped measuring {KEEPALIVED_REPORT_LABEL} after {rounds} rounds: {why}"
+            ));
+            break;
+        }
+        measured.context(KEEPALIVED_REPORT_LABEL)?;
+    }
+    Ok(())
 }
 
 /// Lists the targets that Tandem missed in `outcome`.
 fn missed_targets(args: &FailoverArgs, outcome: &ScenarioResults) -> Vec<&'static str> {
     let rounds = &outcome.tandem_rounds;
-    let Some(ours) = median(&v4_outages_ms(rounds)) else {
+    let Some(ours) = median_outage_ms(rounds) else {
         return Vec::new();
     };
     let interval = f64::from(args.advertisement_interval);
-    let is_short = median(&v4_outages_ms(&outcome.keepalived_rounds)).is_none_or(|peer| match args
-        .max_outage_ratio_to_baseline(outcome.scenario)
-    {
-        Some(ratio) => ours <= ratio * peer,
-        None => ours <= peer || ours < interval,
+    let is_short = median_outage_ms(&outcome.keepalived_rounds).is_none_or(|peer| {
+        match args.max_outage_ratio_to_baseline(outcome.scenario) {
+            Some(ratio) => ours <= ratio * peer,
+            None => ours <= peer || ours < interval,
+        }
     });
     let both_active = max_value(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
     let has_reason =
@@ -333,40 +307,35 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
         tandem_rounds: our_rounds,
         keepalived_rounds: peer_rounds,
     } = outcome;
-    let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&v4_outages_ms(costs)));
+    let [ours, peer] = [our_rounds, peer_rounds].map(|rounds| median_outage_ms(rounds));
     let interval = f64::from(args.advertisement_interval);
     let missed = missed_targets(args, outcome);
     let limit = args.max_outage_ms(*scenario);
     let limit = limit.map_or_else(String::new, |ms| {
         format!("median outage and takeover <= {ms} ms, ")
     });
-    let compared = ours.zip(peer);
-    BenchCase {
-        name: format!("{}, {interval} ms adverts", scenario.name()),
-        ours,
-        peer,
-        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
-        ratio: compared.map(|(ours, peer)| ours / peer),
-        bar: format!(
-            "{limit}{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
+    let bar = format!(
+        "{limit}{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
              interval, no spurious failover, gateway reachable afterwards",
-            match (peer, args.max_outage_ratio_to_baseline(*scenario)) {
-                (None, _) => "median outage".to_owned(),
-                (Some(_), None) => "median outage <= the peer's or < one interval,".to_owned(),
-                (Some(_), Some(ratio)) => format!("median outage <= {ratio} x the peer's,"),
-            }
-        ),
-        pass: ours.and(Some(missed.is_empty())),
-        details: json!({
-            "statistic": "median outage",
-            "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
-            "missed": missed,
-            "takeover_ms": { "ours": median_takeover_ms(our_rounds), "peer": median_takeover_ms(peer_rounds) },
-            "forward_flooded": args.forward_flooded,
-            "ours": our_rounds,
-            "peer": peer_rounds,
-        }),
-    }
+        match (peer, args.max_outage_ratio_to_baseline(*scenario)) {
+            (None, _) => "median outage".to_owned(),
+            (Some(_), None) => "median outage <= the peer's or < one interval,".to_owned(),
+            (Some(_), Some(ratio)) => format!("median outage <= {ratio} x the peer's,"),
+        }
+    );
+    let details = json!({
+        "statistic": "median outage",
+        "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
+        "missed": missed,
+        "takeover_ms": { "ours": median_takeover_ms(our_rounds), "peer": median_takeover_ms(peer_rounds) },
+        "forward_flooded": args.forward_flooded,
+        "ours": our_rounds,
+        "peer": peer_rounds,
+    });
+    BenchCase::new(format!("{}, {interval} ms adverts", scenario.name()), ours)
+        .against(KEEPALIVED_REPORT_LABEL, peer)
+        .target(bar, ours.and(Some(missed.is_empty())))
+        .details(details)
 }
 
 /// The delay of traffic while the failed router returns, for the `node` scenario. It has a verdict only in a comparison,
@@ -374,16 +343,13 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
 fn evaluate_return_delay(outcome: &ScenarioResults) -> Option<BenchCase> {
     let ours = median_return_delay_ms(&outcome.tandem_rounds);
     let peer = median_return_delay_ms(&outcome.keepalived_rounds);
-    (outcome.scenario == Scenario::Node).then(|| BenchCase {
-        name: "delay when a node returns".to_owned(),
-        ours,
-        peer,
-        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
-        ratio: ours.zip(peer).map(|(ours, peer)| ours / peer),
-        bar: format!("median <= {MAX_RETURN_DELAY_MS} ms"),
-        pass: peer.and(ours).map(|ms| ms <= MAX_RETURN_DELAY_MS),
-        details: json!({ "statistic": "median of the longest gap between the restart and readiness" }),
-    })
+    let pass = peer.and(ours).map(|ms| ms <= MAX_RETURN_DELAY_MS);
+    let details =
+        json!({ "statistic": "median of the longest gap between the restart and readiness" });
+    let case = BenchCase::new("delay when a node returns", ours)
+        .against(KEEPALIVED_REPORT_LABEL, peer)
+        .target(format!("median <= {MAX_RETURN_DELAY_MS} ms"), pass);
+    (outcome.scenario == Scenario::Node).then(|| case.details(details))
 }
 
 #[cfg(test)]

@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use comfy_table::Table;
-use runtime::Clock;
 use serde::Serialize;
 
 use super::dual_active::AdvertMonitor;
 use super::scenario::Scenario;
 use super::script::FaultSequence;
 use crate::background::BackgroundSessions;
-use crate::pair::{RouterPair, SessionCounts, wait_until};
-use crate::report::median;
+use crate::pair::{RouterPair, SessionCounts};
+use crate::report::median_of;
+use crate::runner::Run;
 use lab::load::TrafficLoad;
-use lab::progress::Progress;
 use lab::topology::Side;
 
 /// Tolerance between the median IPv4 and IPv6 outages. The two probes send every millisecond and compete for the same
@@ -77,11 +76,10 @@ pub(crate) struct RoundResult {
 pub(crate) fn run_trial(
     pair: &mut impl RouterPair,
     trial: TrialParameters,
-    clock: Clock,
-    progress: &Progress,
+    run: &Run<'_>,
 ) -> anyhow::Result<Vec<RoundResult>> {
     let mut results = Vec::new();
-    append_trial_results(&mut results, pair, trial, clock, progress)?;
+    append_trial_results(&mut results, pair, trial, run)?;
     Ok(results)
 }
 
@@ -91,12 +89,11 @@ pub(super) fn append_trial_results(
     results: &mut Vec<RoundResult>,
     pair: &mut impl RouterPair,
     mut trial: TrialParameters,
-    clock: Clock,
-    progress: &Progress,
+    run: &Run<'_>,
 ) -> anyhow::Result<()> {
-    pair.wait_until_ready(SessionCounts::default(), progress)?;
+    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
     let monitor = AdvertMonitor::listen(pair.network())?;
-    let load = TrafficLoad::start(pair.network(), trial.connections, clock, progress)?;
+    let load = TrafficLoad::start(pair.network(), trial.connections, run.clock, &run.progress)?;
     let mut background_sessions =
         BackgroundSessions::add_hosts(pair.network(), trial.background_sessions)?;
     for number in 1..=trial.rounds {
@@ -108,33 +105,33 @@ pub(super) fn append_trial_results(
             // Keep the TCP connections in the fast path, so that they leave the session processors' time to the
             // background sessions.
             pair.network().enable_xdp_redirect()?;
-            background_sessions.send_keepalive_per_session(clock, progress)?;
+            background_sessions.send_keepalive_per_session(run.clock, &run.progress)?;
         }
-        let active = pair.wait_until_ready(copies, progress)?;
+        let active = pair.wait_until_ready(copies, &run.progress)?;
         // Accept XDP-redirected frames as a NIC would, so that established sessions stay in the kernel.
         pair.network().enable_xdp_redirect()?;
         std::thread::sleep(QUIET_TIME_BEFORE_FAULT);
         if trial.scenario == Scenario::Random {
-            progress.print_step(&format!(
+            run.step(&format!(
                 "seed {}, {}",
                 trial.seed,
                 FaultSequence::from_seed(trial.seed)
             ));
         }
         let ([started, repaired_at], mut cost) =
-            run_round(pair, active, trial, &load, &monitor, clock, progress)?;
+            run_round(pair, active, trial, &load, &monitor, run)?;
         trial.seed += 1;
-        let mut ready = pair.wait_until_ready(copies, progress);
+        let mut ready = pair.wait_until_ready(copies, &run.progress);
         if ready.is_err() && trial.allows_incomplete_resync {
-            ready = Ok(pair.wait_until_ready(SessionCounts::default(), progress)?);
-            progress.print_step("the repaired router did not regain all sessions");
+            ready = Ok(pair.wait_until_ready(SessionCounts::default(), &run.progress)?);
+            run.step("the repaired router did not regain all sessions");
         }
         // A recovering router may take the active role late.
         cost.moved = ready? != active;
         let [(since_repair, _), ..] = load.probe_reports_since(repaired_at);
         cost.return_delay_ms = since_repair.longest_gap_ms;
         cost.both_active_ms = monitor.dual_active_ms_since(started, trial.advert_interval * 3);
-        progress.print_step(&format!(
+        run.step(&format!(
             "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
             active.name(),
@@ -156,8 +153,7 @@ fn run_round(
     trial: TrialParameters,
     load: &TrafficLoad,
     monitor: &AdvertMonitor,
-    clock: Clock,
-    progress: &Progress,
+    run: &Run<'_>,
 ) -> anyhow::Result<([u64; 2], RoundResult)> {
     let before = load.tcp.report();
     load.tcp.reset_longest_stall();
@@ -168,16 +164,16 @@ fn run_round(
     };
     let takeover_ms = || monitor.first_advert_ms_since(started, active.other());
     if trial.scenario == Scenario::Crash {
-        wait_until(clock, "the takeover", || takeover_ms().is_some())?;
+        run.wait_until("the takeover", || takeover_ms().is_some())?;
     }
     load.tcp.start_liveness_check();
-    let after = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
+    let after = load.wait_until_tcp_resumes(run.clock, &run.progress, || pair.check_running())?;
     let survivors = load.tcp.confirmed_alive_count().min(after.alive);
     let [(probe, _), (v6, _), ..] = load.probe_reports_since(started);
     let repaired_at = lab::traffic::unix_nanos();
     trial.scenario.repair(pair, active, trial.seed)?;
     load.tcp.start_liveness_check();
-    let whole = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
+    let whole = load.wait_until_tcp_resumes(run.clock, &run.progress, || pair.check_running())?;
     let probes @ [(again, _), ..] = load.probe_reports_since(repaired_at);
     let cost = RoundResult {
         outage_ms: probe.longest_gap_ms,
@@ -205,37 +201,24 @@ pub(crate) fn all_tcp_survived(results: &[RoundResult]) -> bool {
 
 /// Whether the IPv6 outage was no longer than the IPv4 outage, within the tolerances.
 pub(super) fn v6_outage_in_tolerance(results: &[RoundResult]) -> bool {
-    let over_v4 = median(&v4_outages_ms(results));
+    let over_v4 = median_outage_ms(results);
     let is_near =
         |cost: &RoundResult| cost.outage_v6_ms <= cost.outage_ms + MAX_EXTRA_V6_OUTAGE_PER_ROUND_MS;
     results.iter().all(is_near)
-        && median(&v6_outages_ms(results)) <= over_v4.map(|ms| ms + MAX_EXTRA_V6_MEDIAN_OUTAGE_MS)
+        && median_of(results, |it| it.outage_v6_ms)
+            <= over_v4.map(|ms| ms + MAX_EXTRA_V6_MEDIAN_OUTAGE_MS)
 }
 
-fn v6_outages_ms(results: &[RoundResult]) -> Vec<f64> {
-    results.iter().map(|cost| cost.outage_v6_ms).collect()
-}
-
-pub(crate) fn v4_outages_ms(results: &[RoundResult]) -> Vec<f64> {
-    results.iter().map(|cost| cost.outage_ms).collect()
+pub(crate) fn median_outage_ms(results: &[RoundResult]) -> Option<f64> {
+    median_of(results, |it| it.outage_ms)
 }
 
 pub(super) fn median_takeover_ms(results: &[RoundResult]) -> Option<f64> {
-    median(
-        &results
-            .iter()
-            .filter_map(|it| it.takeover_ms)
-            .collect::<Vec<_>>(),
-    )
+    median_of(results, |it| it.takeover_ms)
 }
 
 pub(super) fn median_return_delay_ms(results: &[RoundResult]) -> Option<f64> {
-    median(
-        &results
-            .iter()
-            .map(|it| it.return_delay_ms)
-            .collect::<Vec<_>>(),
-    )
+    median_of(results, |it| it.return_delay_ms)
 }
 
 /// The maximum of `values`, or `None` if there are none.
@@ -268,9 +251,9 @@ pub(crate) fn results_table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
         let sum = |figure: fn(&RoundResult) -> u64| results.iter().map(figure).sum::<u64>();
         table.add_row([
             name.clone(),
-            ms(median(&v4_outages_ms(results))),
+            ms(median_outage_ms(results)),
             of(|cost| cost.outage_ms),
-            ms(median(&v6_outages_ms(results))),
+            ms(median_of(results, |it| it.outage_v6_ms)),
             of(|cost| cost.outage_v6_ms),
             ms(median_takeover_ms(results)),
             ms(median_return_delay_ms(results)),

@@ -2,24 +2,23 @@
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::failure::OutputFormat;
 use lab::host::Host;
 use lab::process::Process;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER};
 use nix::unistd::Pid;
 use runtime::Clock;
 
 use super::routers::{RouterVariant, RunningRouter};
-use crate::forwarding::{GENERATOR_CORE, NODE_CORE, require_two_cpu_cores, set_affinity};
-use crate::peer::{check_programs, program_path};
-use crate::report::{print_verdicts_and_json, ratio_to_baseline_case};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
+use crate::peer::program_path;
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 
 const MIN_RATE_RATIO_TO_DNSMASQ: f64 = 0.8;
 const DNS_PORT: u16 = 53;
@@ -48,47 +47,30 @@ Examples:
 pub(crate) struct DnsArgs {
     /// Duration of each measurement.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub(crate) seconds: u8,
+    seconds: u8,
     /// Number of rounds. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &DnsArgs) -> ExitCode {
-    let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = check_programs(&[("dnsmasq", "dnsmasq-base"), ("nft", "nftables")]) {
-        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+impl Benchmark for DnsArgs {
+    fn programs(&self) -> Vec<Program> {
+        vec![("dnsmasq", "dnsmasq-base"), ("nft", "nftables")]
     }
-    sandbox::run_sandboxed(audience, |sandbox| {
-        require_two_cpu_cores()?;
-        let clock = Clock::start();
-        let progress = Progress::new(clock);
-        let span = Duration::from_secs(args.seconds.into());
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        for round in 1..=args.rounds {
-            for (router, rates) in [
-                (RouterVariant::Tandem, &mut ours),
-                (RouterVariant::Linux, &mut theirs),
-            ] {
-                progress.print_step(&format!("round {round}: {}", router.name()));
-                rates.push(measure_router(router, sandbox, span, clock)?);
-            }
-        }
-        progress.clear_spinner();
-        let baseline = ("dnsmasq on Linux", theirs.as_slice());
-        let case =
-            ratio_to_baseline_case("cached answers", &ours, baseline, MIN_RATE_RATIO_TO_DNSMASQ);
-        Ok(print_verdicts_and_json(
-            "dns",
-            "answers/s",
-            &[case],
-            args.json,
-        ))
-    })
+
+    fn needs_two_cores(&self) -> bool {
+        true
+    }
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let span = Duration::from_secs(self.seconds.into());
+        let routers = [RouterVariant::Tandem, RouterVariant::Linux];
+        let measure = |router| measure_router(router, run.sandbox, span, run.clock);
+        let [ours, theirs] = run.alternate(self.rounds, routers, measure)?;
+        let target = MIN_RATE_RATIO_TO_DNSMASQ;
+        let case = BenchCase::rates("cached answers", &ours, "dnsmasq on Linux", &theirs, target);
+        Ok(Report::new("answers/s", [case]))
+    }
 }
 
 /// Starts `router` and fills its cache. Returns its answers per second during `span`, with the resolver stopped.

@@ -3,14 +3,12 @@
 use std::fmt::Write as _;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use lab::failure::OutputFormat;
+use anyhow::{Result, bail, ensure};
 use lab::observe::ShowClient;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::CLIENT;
 use runtime::Clock;
@@ -18,9 +16,10 @@ use serde_json::Value;
 use types::digest::splitmix64;
 
 use super::first_packets::SessionSetupRig;
-use super::routers::RunningRouter;
-use crate::forwarding::{GENERATOR_CORE, require_two_cpu_cores};
-use crate::report::{BenchCase, median, print_verdicts_and_json, ratio_to_baseline_case};
+use super::routers::{RouterVariant, RunningRouter};
+use crate::forwarding::GENERATOR_CORE;
+use crate::report::{BenchCase, Report, median};
+use crate::runner::{Benchmark, Run};
 
 const RULE_COUNT: u32 = 5_000;
 const PREFIX_COUNT: u32 = 500_000;
@@ -44,87 +43,64 @@ Examples:
 pub(crate) struct FirewallArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub(crate) sessions: u32,
+    sessions: u32,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &FirewallArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
-
-fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
-    require_two_cpu_cores()?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let [mut without, mut with, mut memory, mut review] = [const { Vec::new() }; 4];
-    for round in 1..=args.rounds {
-        progress.print_step(&format!("round {round} of {}", args.rounds));
-        let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
-        };
-        let mut opening = SessionSetupRig::start_with(plain, clock)?;
-        let baseline = opening.router.resident_memory_bytes()?;
-        without.push(opening.measure_setup_rate(args.sessions, 1, clock)?);
-        drop(opening);
-        let mut opening =
-            SessionSetupRig::start_with(|network| start_firewall_node(network, sandbox), clock)?;
-        let added = opening
-            .router
-            .resident_memory_bytes()?
-            .saturating_sub(baseline);
-        memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
-        with.push(opening.measure_setup_rate(args.sessions, 1, clock)?);
-        drop(opening);
-        review.push(measure_policy_diff_time(sandbox, clock)?.as_secs_f64());
+impl Benchmark for FirewallArgs {
+    fn needs_two_cores(&self) -> bool {
+        true
     }
-    progress.clear_spinner();
-    let name = format!("new sessions with {RULE_COUNT} rules and {PREFIX_COUNT} prefixes");
-    let cases = [
-        ratio_to_baseline_case(
-            &name,
-            &with,
-            ("without rules", &without),
-            MIN_SETUP_RATE_RATIO_WITH_RULES,
-        ),
-        median_below_target_case("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
-        median_below_target_case(
-            &format!("access difference of {POLICY_DIFF_RULE_COUNT} rules"),
-            &review,
-            (POLICY_DIFF_TIME_LIMIT_S, "s"),
-        )?,
-    ];
-    Ok(print_verdicts_and_json(
-        "firewall",
-        "sessions/s",
-        &cases,
-        args.json,
-    ))
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let (sandbox, clock) = (run.sandbox, run.clock);
+        let [mut without, mut with, mut memory] = [const { Vec::new() }; 3];
+        let review = run.rounds(self.rounds, || {
+            let mut opening =
+                SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?;
+            let baseline = opening.router.resident_memory_bytes()?;
+            without.push(opening.measure_setup_rate(self.sessions, 1, clock)?);
+            drop(opening);
+            let mut opening = SessionSetupRig::start_with(
+                |network| start_firewall_node(network, sandbox),
+                clock,
+            )?;
+            let added = opening
+                .router
+                .resident_memory_bytes()?
+                .saturating_sub(baseline);
+            memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
+            with.push(opening.measure_setup_rate(self.sessions, 1, clock)?);
+            drop(opening);
+            Ok(measure_policy_diff_time(sandbox, clock)?.as_secs_f64())
+        })?;
+        let name = format!("new sessions with {RULE_COUNT} rules and {PREFIX_COUNT} prefixes");
+        let difference = format!("access difference of {POLICY_DIFF_RULE_COUNT} rules");
+        let cases = [
+            BenchCase::rates(
+                &name,
+                &with,
+                "without rules",
+                &without,
+                MIN_SETUP_RATE_RATIO_WITH_RULES,
+            ),
+            median_below("added memory", &memory, MEMORY_TARGET_MIB, "MiB"),
+            median_below(&difference, &review, POLICY_DIFF_TIME_LIMIT_S, "s"),
+        ];
+        Ok(Report::new("sessions/s", cases))
+    }
 }
 
-fn median_below_target_case(
-    name: &str,
-    values: &[f64],
-    (target, unit): (f64, &str),
-) -> Result<BenchCase> {
-    let value = median(values).context("no round was measured")?;
-    Ok(BenchCase {
-        name: name.to_owned(),
-        ours: Some(value),
-        peer: None,
-        peer_name: String::new(),
-        ratio: None,
-        bar: format!("{value:.2} {unit} (target {target})"),
-        pass: Some(value < target),
-        details: serde_json::json!({ "unit": unit }),
-    })
+fn median_below(name: &str, values: &[f64], target: f64, unit: &str) -> BenchCase {
+    let value = median(values).unwrap_or(f64::NAN);
+    BenchCase::new(name, value)
+        .target(
+            format!("{value:.2} {unit} (target {target})"),
+            value < target,
+        )
+        .details(serde_json::json!({ "unit": unit }))
 }
 
 /// Starts a node whose firewall rules match none of the measured flows, and waits until it has downloaded its address

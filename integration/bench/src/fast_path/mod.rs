@@ -24,10 +24,9 @@ pub(super) mod traffic;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Result, ensure};
 use comfy_table::Table;
 use runtime::Clock;
 use serde_json::json;
@@ -37,14 +36,13 @@ use super::device_counters::DeviceCounter;
 use super::flowtable;
 use super::forwarding::session::device_mac;
 use super::forwarding::{Family, ForwardingArgs, FrameSizes};
-use super::report::{BenchCase, json_report, print_verdicts, ratio_to_baseline_case};
+use super::report::{BenchCase, Report};
+use crate::runner::Run;
 use check::{ExpectedAddresses, FrameChecker};
 use datagram::{Endpoints, min_frame_len};
-use lab::failure::OutputFormat;
 use lab::host::Host;
 use lab::link::DirectLink;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
 use routers::{
@@ -126,14 +124,7 @@ impl RouterResult {
     }
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub(super) fn run(args: &ForwardingArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
-
-fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+pub(super) fn measure(args: &ForwardingArgs, run: &Run<'_>) -> Result<Report> {
     let capacity = conntrack_capacity()?;
     if let Some(most) = args.session_counts().max().filter(|most| *most > capacity) {
         eprintln!(
@@ -141,27 +132,21 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
             conntrack_limit_hint(most, capacity)
         );
     }
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
     let mut cases = Vec::new();
     let mut table = Table::new();
     table.set_header(TABLE_COLUMNS);
-    let measurement = BenchContext {
-        sandbox,
-        clock,
-        seconds: args.seconds.into(),
-    };
+    let measurement = BenchContext::new(run, args.seconds);
     let has_flowtables = flowtable::probe()?;
     let mut ceilings = Vec::new();
     for traffic in args.traffic_profiles() {
-        progress.print_step(&format!("{traffic}: the generator alone"));
+        run.step(&format!("{traffic}: the generator alone"));
         let alone = measurement.measure_pps_without_router(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
         let rate = format!("{:.0} kpps", alone / 1e3);
         table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
         for sessions in args.session_counts() {
             let mut measure = |router: RouterVariant, sessions| {
-                progress.print_step(&format!(
+                run.step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
@@ -178,17 +163,9 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
             }
         }
     }
-    progress.clear_spinner();
-    args.table.print(table);
-    let passed = print_verdicts(&cases);
-    if args.json {
-        let ceilings = json!(ceilings);
-        println!(
-            "{}",
-            json_report("forwarding", "packets/s", &cases, &ceilings)
-        );
-    }
-    Ok(passed)
+    Ok(Report::new("packets/s", cases)
+        .with_table(table)
+        .with_ceiling(json!(ceilings)))
 }
 
 /// The nanoseconds per packet spent in the router, excluding the time to generate and count it.
@@ -210,31 +187,24 @@ fn forwarding_case(
     let ratio = ours.pps / theirs.pps;
     let [own, others] = [ours, theirs].map(|result| router_ns_per_packet(result.pps, alone));
     let costs = others / own;
-    BenchCase {
-        name: format!("{traffic}, {sessions} sessions"),
-        ours: Some(ours.pps),
-        peer: Some(theirs.pps),
-        peer_name: RouterVariant::Linux.name().to_owned(),
-        ratio: Some(ratio),
-        bar: format!(
-            "{ratio:.2} x as many packets (target {gross}), each for 1/{costs:.1} of the time (target 1/{share:.0})"
-        ),
-        pass: Some(ratio >= gross && costs >= share && ours.is_correct() && theirs.is_correct()),
-        details: json!({
-            "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
-            "compared": ours.frames_checked, "wrong": ours.frames_wrong, "miscounted": ours.packet_counter_error,
-        }),
-    }
+    let bar = format!(
+        "{ratio:.2} x as many packets (target {gross}), each for 1/{costs:.1} of the time (target 1/{share:.0})"
+    );
+    let pass = ratio >= gross && costs >= share && ours.is_correct() && theirs.is_correct();
+    let details = json!({
+        "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
+        "compared": ours.frames_checked, "wrong": ours.frames_wrong, "miscounted": ours.packet_counter_error,
+    });
+    BenchCase::new(format!("{traffic}, {sessions} sessions"), ours.pps)
+        .against(RouterVariant::Linux.name(), theirs.pps)
+        .target(bar, pass)
+        .details(details)
 }
 
 fn flowtable_case(traffic: TrafficProfile, [ours, theirs]: [RouterResult; 2]) -> BenchCase {
     let name = format!("{traffic}, {} sessions", ours.sessions);
-    let mut case = ratio_to_baseline_case(
-        &name,
-        &[ours.pps],
-        (flowtable::LABEL, &[theirs.pps]),
-        flowtable::TARGET_RATIO,
-    );
+    let (label, target) = (flowtable::LABEL, flowtable::TARGET_RATIO);
+    let mut case = BenchCase::rates(&name, &[ours.pps], label, &[theirs.pps], target);
     case.pass = case.pass.map(|it| it && theirs.is_correct());
     flowtable::mark_case(case, theirs.flowtable_share)
 }
@@ -294,13 +264,17 @@ struct BenchContext<'a> {
     seconds: u64,
 }
 
-impl BenchContext<'_> {
+impl<'a> BenchContext<'a> {
+    fn new(run: &Run<'a>, seconds: u8) -> Self {
+        Self {
+            sandbox: run.sandbox,
+            clock: run.clock,
+            seconds: seconds.into(),
+        }
+    }
+
     /// Polls until `holds` returns `Ok(true)` or the deadline passes. Errors are retried.
-    fn wait_until(
-        &self,
-        what: &str,
-        mut holds: impl FnMut() -> anyhow::Result<bool>,
-    ) -> anyhow::Result<()> {
+    fn wait_until(&self, what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
         let deadline = self.clock.now() + ROUTER_START_TIMEOUT;
         loop {
             let seen = holds();
@@ -316,7 +290,7 @@ impl BenchContext<'_> {
     }
 
     /// The generator's packet rate without a router between source and sink.
-    fn measure_pps_without_router(&self, traffic: TrafficProfile) -> anyhow::Result<f64> {
+    fn measure_pps_without_router(&self, traffic: TrafficProfile) -> Result<f64> {
         let [generator, sink] = [Host::new("generator")?, Host::new("sink")?];
         let _wire = DirectLink::between(&generator, &sink, "lan0")?;
         let mut recirculator = Recirculator::start(&sink, "lan0", &generator)?;
@@ -339,7 +313,7 @@ impl BenchContext<'_> {
         router: RouterVariant,
         sessions: u32,
         traffic: TrafficProfile,
-    ) -> anyhow::Result<RouterResult> {
+    ) -> Result<RouterResult> {
         let network = SingleNodeNetwork::build()?;
         let mut recirculator =
             Recirculator::start(&network.traffic_sink, "wan0", &network.traffic_generator)?;
@@ -405,11 +379,7 @@ impl BenchContext<'_> {
     }
 
     /// Opens all sessions, at a rate at which no first packet is lost.
-    fn establish_sessions(
-        &self,
-        frame_source: &mut FrameSource,
-        sessions: u32,
-    ) -> anyhow::Result<()> {
+    fn establish_sessions(&self, frame_source: &mut FrameSource, sessions: u32) -> Result<()> {
         let all = sessions.max(1024);
         frame_source.send_paced(all, NEW_SESSIONS_PER_SECOND, self.clock)?;
         frame_source.send_paced(
@@ -425,13 +395,13 @@ impl BenchContext<'_> {
 fn packets_sent_by_router(
     network: &SingleNodeNetwork,
     recirculator: &Recirculator,
-) -> anyhow::Result<RangeInclusive<u64>> {
+) -> Result<RangeInclusive<u64>> {
     let received = final_received_count(recirculator)?;
     Ok(received..=received + DeviceCounter::TxDropped.read(&network.node, "wan0")?)
 }
 
 /// Waits until no more packets arrive, and returns the total received.
-fn final_received_count(recirculator: &Recirculator) -> anyhow::Result<u64> {
+fn final_received_count(recirculator: &Recirculator) -> Result<u64> {
     let mut before = None;
     loop {
         let taken = recirculator.total_received()?;
@@ -449,7 +419,7 @@ fn wait_for_forwarding(
     recirculator: &Recirculator,
     running: &mut RunningRouter,
     clock: Clock,
-) -> anyhow::Result<()> {
+) -> Result<()> {
     let deadline = clock.now() + ROUTER_START_TIMEOUT;
     while recirculator.total_received()? == 0 {
         running.check_running()?;

@@ -21,28 +21,15 @@ const WARM_UP_TIME: Duration = Duration::from_millis(300);
 
 impl BenchContext<'_> {
     /// Measures the forwarding rate in packets per second, with all work on the core that sends the initial packets.
+    ///
+    /// A packet that takes the slow path, or that the router originates, continues on the session processor's core, and
+    /// the other circulating packets then move to that core too. That slice is discarded, and the traffic restarts.
     pub(super) fn measure_pps(
         &self,
         frame_source: &mut FrameSource,
         recirculator: &mut Recirculator,
         sessions: u32,
     ) -> anyhow::Result<f64> {
-        let rates =
-            self.measure_pps_per_time_slice((frame_source, recirculator), sessions, |_| Ok(()))?;
-        Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
-    }
-
-    /// Measures the forwarding rate of each [`TIME_SLICE_DURATION`]. `prepare` is called with the slice's index before
-    /// it starts.
-    ///
-    /// A packet that takes the slow path, or that the router originates, continues on the session processor's core, and
-    /// the other circulating packets then move to that core too. That slice is discarded, and the traffic restarts.
-    pub(super) fn measure_pps_per_time_slice(
-        &self,
-        (frame_source, recirculator): (&mut FrameSource, &mut Recirculator),
-        sessions: u32,
-        mut prepare: impl FnMut(usize) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Vec<f64>> {
         pin_to_core(GENERATOR_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
         let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
@@ -53,7 +40,6 @@ impl BenchContext<'_> {
             }
             std::thread::sleep(WARM_UP_TIME);
             while lasted < wanted {
-                prepare(rates.len())?;
                 let Some((packets, time)) = self.count_packets_in_time_slice(recirculator)? else {
                     break;
                 };
@@ -66,7 +52,7 @@ impl BenchContext<'_> {
                     rates.iter().any(|it| *it > 0.0),
                     "the router lost all packets that were in flight"
                 );
-                return Ok(rates);
+                return Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?));
             }
             eprintln!("packets moved to another core after {lasted:.1?}; restarting");
             // Drain the packets in flight, which would keep the next ones on the wrong core.

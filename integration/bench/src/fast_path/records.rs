@@ -2,22 +2,19 @@
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use lab::failure::OutputFormat;
 use lab::observe::ShowClient;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
-use runtime::Clock;
 use serde_json::Value;
 
 use super::first_packets::SessionSetupRig;
-use super::routers::RunningRouter;
-use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core, require_two_cpu_cores};
-use crate::report::{print_verdicts_and_json, ratio_to_baseline_case};
+use super::routers::{RouterVariant, RunningRouter};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Run};
 
 const MIN_SETUP_RATE_RATIO_WITH_IPFIX: f64 = 0.9;
 const COLLECTOR_CONFIG: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
@@ -34,57 +31,41 @@ Examples:
 pub(crate) struct SessionRecordsArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub(crate) sessions: u32,
+    sessions: u32,
     /// Number of rounds. The target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &SessionRecordsArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
-
-fn run_benchmark(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
-    require_two_cpu_cores()?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let (mut without, mut with) = (Vec::new(), Vec::new());
-    for round in 1..=args.rounds {
-        progress.print_step(&format!("round {round} of {}", args.rounds));
-        let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
-        };
-        without.push(
-            SessionSetupRig::start_with(plain, clock)?.measure_setup_rate(
-                args.sessions,
-                1,
-                clock,
-            )?,
-        );
-        let mut exporting =
-            SessionSetupRig::start_with(|network| start_exporting_node(network, sandbox), clock)?;
-        with.push(exporting.measure_setup_rate(args.sessions, 1, clock)?);
-        check_export(sandbox, args.sessions)?;
+impl Benchmark for SessionRecordsArgs {
+    fn needs_two_cores(&self) -> bool {
+        true
     }
-    progress.clear_spinner();
-    let case = ratio_to_baseline_case(
-        "new sessions with IPFIX over TCP",
-        &with,
-        ("without records", &without),
-        MIN_SETUP_RATE_RATIO_WITH_IPFIX,
-    );
-    Ok(print_verdicts_and_json(
-        "session-records",
-        "sessions/s",
-        &[case],
-        args.json,
-    ))
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let (sandbox, clock) = (run.sandbox, run.clock);
+        let [without, with] = run.alternate(self.rounds, [false, true], |is_exporting| {
+            let mut rig = if is_exporting {
+                SessionSetupRig::start_with(
+                    |network| start_exporting_node(network, sandbox),
+                    clock,
+                )?
+            } else {
+                SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?
+            };
+            let rate = rig.measure_setup_rate(self.sessions, 1, clock)?;
+            if is_exporting {
+                check_export(sandbox, self.sessions)?;
+            }
+            Ok(rate)
+        })?;
+        let (name, target) = (
+            "new sessions with IPFIX over TCP",
+            MIN_SETUP_RATE_RATIO_WITH_IPFIX,
+        );
+        let case = BenchCase::rates(name, &with, "without records", &without, target);
+        Ok(Report::new("sessions/s", [case]))
+    }
 }
 
 /// Starts a node, and an IPFIX collector in its namespace that exits when the connection closes.

@@ -11,11 +11,9 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::flowtable;
-use crate::forwarding::{
-    GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node_with_config,
-};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
 use crate::peer::read_nf_conntrack_max;
-use crate::peer::{check_programs, program_path, run_to_completion};
+use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
 use lab::observe::ShowClient;
@@ -222,8 +220,7 @@ impl RunningRouter {
         placement: (&[usize], usize),
         edit: impl Fn(&str) -> String,
     ) -> anyhow::Result<Self> {
-        let process =
-            start_node_with_config(&network.node, sandbox, placement, ("raw", "untagged"), edit)?;
+        let process = start_node(&network.node, sandbox, placement, ("raw", "untagged"), edit)?;
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
@@ -240,14 +237,6 @@ impl RunningRouter {
                 .0
                 .id(),
         )
-    }
-
-    /// Reads one of the node's metrics with `show stats`.
-    pub(super) fn metric(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
-        let (_, observer) = self.0.as_ref().context("the Linux router has no metrics")?;
-        observer
-            .metric(family, metric)?
-            .with_context(|| format!("the node has no metric {metric}"))
     }
 
     /// Fails if the node's process has exited.
@@ -321,7 +310,6 @@ pub(super) fn check_conntrack_capacity(sessions: u32) -> anyhow::Result<()> {
 
 /// The number of sessions that the kernel can track. The limit is machine-wide, so the lab does not change it.
 pub(super) fn conntrack_capacity() -> anyhow::Result<u32> {
-    check_programs(&[("nft", "nftables")])?;
     let most = u32::try_from(read_nf_conntrack_max()?).unwrap_or(u32::MAX);
     Ok(most.saturating_sub(SPARE_CONNTRACK_ENTRIES))
 }

@@ -2,14 +2,12 @@
 //! and replication to a standby) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors
 //! and first-packet latency.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use comfy_table::Table;
-use runtime::Clock;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::BenchContext;
 use super::conntrackd::{self, Conntrackd};
@@ -17,11 +15,8 @@ use super::delay::{self, FirstPacketLatency};
 use super::first_packets::SessionSetupRig;
 use super::routers::{RouterVariant, check_conntrack_capacity};
 use super::standby::Standby;
-use crate::forwarding::require_two_cpu_cores;
-use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
-use lab::failure::OutputFormat;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use lab::topology::SingleNodeNetwork;
 
 /// The target setup rate of two session processors, relative to one.
@@ -44,59 +39,38 @@ Examples:
 pub(crate) struct SessionSetupArgs {
     /// Sessions to open.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(10_000..=1_000_000))]
-    pub(crate) sessions: u32,
+    sessions: u32,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Table format.
-    #[arg(long, value_enum, default_value_t)]
-    pub(crate) table: TableFormat,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
+impl Benchmark for SessionSetupArgs {
+    fn programs(&self) -> Vec<Program> {
+        vec![("nft", "nftables"), ("conntrackd", "conntrackd")]
+    }
 
-fn run_benchmark(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    check_conntrack_capacity(args.sessions)?;
-    require_two_cpu_cores()?;
-    crate::peer::check_programs(&[("conntrackd", "conntrackd")])?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let mut rounds = Vec::new();
-    for number in 1..=args.rounds {
-        progress.print_step(&format!("round {number} of {}", args.rounds));
-        rounds.push(SetupRound::measure(args.sessions, clock, sandbox)?);
+    fn needs_two_cores(&self) -> bool {
+        true
     }
-    progress.clear_spinner();
-    args.table.print(results_table(&rounds));
-    let p99 = |round: &SetupRound| round.latency.p99.unwrap_or(Duration::MAX).as_secs_f64();
-    let cases = [
-        one_core_setup_rate_case(
-            median_round(&rounds, |it| it.conntrackd_rate / it.replicated_rate)?,
-            args.sessions,
-        ),
-        two_core_speedup_bench_case(
-            median_round(&rounds, |it| it.one_core_rate / it.two_core_rate)?,
-            args.sessions,
-        ),
-        latency_case(median_round(&rounds, p99)?.latency),
-    ];
-    let passed = print_verdicts(&cases);
-    if args.json {
-        let none = Value::Null;
-        println!(
-            "{}",
-            json_report("session-setup", "sessions/s", &cases, &none)
-        );
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        check_conntrack_capacity(self.sessions)?;
+        let rounds = run.rounds(self.rounds, || SetupRound::measure(self.sessions, run))?;
+        let p99 = |round: &SetupRound| round.latency.p99.unwrap_or(Duration::MAX).as_secs_f64();
+        let cases = [
+            one_core_setup_rate_case(
+                median_round(&rounds, |it| it.conntrackd_rate / it.replicated_rate)?,
+                self.sessions,
+            ),
+            two_core_speedup_bench_case(
+                median_round(&rounds, |it| it.one_core_rate / it.two_core_rate)?,
+                self.sessions,
+            ),
+            latency_case(median_round(&rounds, p99)?.latency),
+        ];
+        Ok(Report::new("sessions/s", cases).with_table(results_table(&rounds)))
     }
-    Ok(passed)
 }
 
 /// The results of one round of the session setup benchmark, for every router variant. Rates are in sessions per second.
@@ -112,16 +86,13 @@ struct SetupRound {
 }
 
 impl SetupRound {
-    fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
+    fn measure(sessions: u32, run: &Run<'_>) -> Result<Self> {
+        let (sandbox, clock) = (run.sandbox, run.clock);
         let rate = |router, cores| {
             SessionSetupRig::start(router, clock, sandbox)?
                 .measure_setup_rate(sessions, cores, clock)
         };
-        let context = BenchContext {
-            sandbox,
-            clock,
-            seconds: 0,
-        };
+        let context = BenchContext::new(run, 0);
         let conntrackd_rate = {
             let mut linux = SessionSetupRig::start(RouterVariant::Linux, clock, sandbox)?;
             let daemons = Conntrackd::start(&linux.network.node, &context)?;
@@ -150,10 +121,7 @@ impl SetupRound {
 }
 
 /// The round with the median `cost`. For an even number of rounds, the worse of the middle two.
-fn median_round(
-    rounds: &[SetupRound],
-    cost: impl Fn(&SetupRound) -> f64,
-) -> anyhow::Result<SetupRound> {
+fn median_round(rounds: &[SetupRound], cost: impl Fn(&SetupRound) -> f64) -> Result<SetupRound> {
     let mut rounds = rounds.to_vec();
     rounds.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
     rounds
@@ -193,10 +161,11 @@ fn results_table(rounds: &[SetupRound]) -> Table {
 }
 
 fn one_core_setup_rate_case(round: SetupRound, sessions: u32) -> BenchCase {
-    let mut case = crate::report::ratio_to_baseline_case(
+    let mut case = BenchCase::rates(
         "new sessions on one core",
         &[round.replicated_rate],
-        (conntrackd::CONNTRACKD_LABEL, &[round.conntrackd_rate]),
+        conntrackd::CONNTRACKD_LABEL,
+        &[round.conntrackd_rate],
         CONNTRACKD_RATE_RATIO_TARGET,
     );
     case.bar = format!(
@@ -217,16 +186,13 @@ fn two_core_speedup_bench_case(
     sessions: u32,
 ) -> BenchCase {
     let ratio = two_core_rate / one_core_rate;
-    BenchCase {
-        name: "two session processors on two cores".to_owned(),
-        ours: Some(two_core_rate),
-        peer: Some(one_core_rate),
-        peer_name: "Tandem, one processor on one core".to_owned(),
-        ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_SPEEDUP_TARGET})"),
-        pass: Some(ratio >= TWO_PROCESSOR_SPEEDUP_TARGET),
-        details: json!({ "sessions": sessions }),
-    }
+    let bar = format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_SPEEDUP_TARGET})");
+    let pass = ratio >= TWO_PROCESSOR_SPEEDUP_TARGET;
+    let details = json!({ "sessions": sessions });
+    BenchCase::new("two session processors on two cores", two_core_rate)
+        .against("Tandem, one processor on one core", one_core_rate)
+        .target(bar, pass)
+        .details(details)
 }
 
 fn latency_case(delays: FirstPacketLatency) -> BenchCase {
@@ -239,24 +205,23 @@ fn latency_case(delays: FirstPacketLatency) -> BenchCase {
         worst,
     } = delays;
     let [median, p99] = [median, p99].map(|time| time.map(millis));
-    BenchCase {
-        name: format!("first packets at four fifths of {max_setups_per_second:.0}/s"),
-        ours: Some(max_setups_per_second),
-        peer: None,
-        peer_name: "none".to_owned(),
-        ratio: None,
-        bar: format!(
-            "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {packets_lost} of {packets_sent} lost",
-            format_ms(median),
-            format_ms(p99),
-            millis(P99_LATENCY_TARGET),
-            millis(worst)
-        ),
-        pass: Some(p99.is_some_and(|p99| p99 < millis(P99_LATENCY_TARGET))),
-        details: json!({
-            "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": packets_sent, "lost": packets_lost,
-        }),
-    }
+    let bar = format!(
+        "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {packets_lost} of {packets_sent} lost",
+        format_ms(median),
+        format_ms(p99),
+        millis(P99_LATENCY_TARGET),
+        millis(worst)
+    );
+    let pass = p99.is_some_and(|p99| p99 < millis(P99_LATENCY_TARGET));
+    let details = json!({
+        "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": packets_sent, "lost": packets_lost,
+    });
+    BenchCase::new(
+        format!("first packets at four fifths of {max_setups_per_second:.0}/s"),
+        max_setups_per_second,
+    )
+    .target(bar, pass)
+    .details(details)
 }
 
 fn millis(time: Duration) -> f64 {

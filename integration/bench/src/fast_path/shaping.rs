@@ -2,14 +2,12 @@
 //! another host's round-trip time. The Linux router has the same qdiscs directly on its devices.
 
 use std::net::{Ipv4Addr, UdpSocket};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::failure::OutputFormat;
 use lab::host::{Host, NetChange};
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{CLIENT, SERVER, ip_prefix};
 use lab::traffic::bulk::BulkTransfer;
@@ -19,9 +17,10 @@ use serde_json::json;
 use types::shaping::LinkDirection::{Download, Upload};
 
 use super::routers::{RouterVariant, RunningRouter};
-use crate::forwarding::{NODE_CORE, require_two_cpu_cores};
-use crate::peer::{check_programs, program_path, run_to_completion};
-use crate::report::{BenchCase, absolute_target_case, median, print_verdicts_and_json};
+use crate::forwarding::NODE_CORE;
+use crate::peer::{program_path, run_to_completion};
+use crate::report::{BenchCase, Report, median, median_of};
+use crate::runner::{Benchmark, Program, Run};
 
 const PROBING_HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 101);
 const PROBE_INTERVAL: Duration = Duration::from_millis(7);
@@ -47,16 +46,13 @@ Examples:
 pub(crate) struct ShapingArgs {
     /// The rate of each direction, in Mbit/s.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(12..=800))]
-    pub(crate) mbits: u32,
+    mbits: u32,
     /// Duration of each measurement.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=30))]
-    pub(crate) seconds: u64,
+    seconds: u64,
     /// Number of rounds. Each target applies to the median.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=25))]
-    pub(crate) rounds: u8,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    rounds: u8,
 }
 
 /// One round's TCP payload as a share of the rate, and the round-trip time above its idle median.
@@ -68,57 +64,57 @@ struct Measurement {
     added_p99_ms: f64,
 }
 
-/// Runs the benchmark. The process must not have started a thread.
-pub(crate) fn run(args: &ShapingArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
-
-fn run_benchmark(args: &ShapingArgs, sandbox: &Sandbox) -> Result<bool> {
-    require_two_cpu_cores()?;
-    check_programs(&[("tc", "iproute2"), ("nft", "nftables")])?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let shaping =
-        "config authority router single node a device-interface wan network-interface wan shaping";
-    let settings = format!(
-        "{shaping} upload-rate {0}mbit\n{shaping} download-rate {0}mbit\n",
-        args.mbits
-    );
-    let (mut tandem, mut linux, mut qdisc) = (Vec::new(), Vec::new(), "");
-    for round in 1..=args.rounds {
-        progress.print_step(&format!("round {round} of {}", args.rounds));
-        let network = SingleNodeNetwork::build()?;
-        let router =
-            RunningRouter::start_tandem_node(&network, sandbox, (&[NODE_CORE], 1), &settings)?;
-        tandem.push(measure(&network, args, clock)?);
-        drop(router);
-        let network = SingleNodeNetwork::build()?;
-        RunningRouter::start(RouterVariant::Linux, &network, sandbox)?;
-        qdisc = shape_linux(&network.node, args.mbits, sandbox)?;
-        linux.push(measure(&network, args, clock)?);
+impl Benchmark for ShapingArgs {
+    fn programs(&self) -> Vec<Program> {
+        vec![("tc", "iproute2"), ("nft", "nftables")]
     }
-    progress.clear_spinner();
-    let cases = compare(&tandem, &linux, qdisc);
-    Ok(print_verdicts_and_json(
-        "shaping", "% and ms", &cases, args.json,
-    ))
+
+    fn needs_two_cores(&self) -> bool {
+        true
+    }
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let shaping = "config authority router single node a device-interface wan network-interface wan shaping";
+        let settings = format!(
+            "{shaping} upload-rate {0}mbit\n{shaping} download-rate {0}mbit\n",
+            self.mbits
+        );
+        let mut qdisc = "";
+        let routers = [RouterVariant::Tandem, RouterVariant::Linux];
+        let [tandem, linux] = run.alternate(self.rounds, routers, |router| {
+            let network = SingleNodeNetwork::build()?;
+            let _router = if router == RouterVariant::Tandem {
+                RunningRouter::start_tandem_node(
+                    &network,
+                    run.sandbox,
+                    (&[NODE_CORE], 1),
+                    &settings,
+                )?
+            } else {
+                let linux = RunningRouter::start(router, &network, run.sandbox)?;
+                qdisc = shape_linux(&network.node, self.mbits, run.sandbox)?;
+                linux
+            };
+            measure(&network, self, run.clock)
+        })?;
+        Ok(Report::new("% and ms", compare(&tandem, &linux, qdisc)))
+    }
 }
 
 fn compare(tandem: &[Measurement], linux: &[Measurement], qdisc: &str) -> [BenchCase; 3] {
     let medians = |value: fn(&Measurement) -> f64| {
-        [tandem, linux]
-            .map(|it| median(&it.iter().map(value).collect::<Vec<_>>()).unwrap_or_default())
+        [tandem, linux].map(|it| median_of(it, value).unwrap_or_default())
     };
-    let throughput = |name, [ours, peer]: [f64; 2]| {
+    let throughput = |name: &str, [ours, peer]: [f64; 2]| {
         let with_headers = ours * LINE_BYTES_PER_PAYLOAD_BYTE;
         let target = format!(
             "payload {ours:.1} % of the rate ({with_headers:.1} % with headers), Linux {peer:.1} % \
              (target {MIN_PERCENT_OF_RATE} to 100 %)"
         );
         let is_met = (MIN_PERCENT_OF_RATE..=100.0).contains(&ours);
-        absolute_target_case(name, ours, Some(("Linux", peer)), (&target, is_met))
+        BenchCase::new(name, ours)
+            .against("Linux", peer)
+            .target(target, is_met)
     };
     let ([ours, peer], [our_p99, peer_p99]) = (
         medians(|it| it.added_median_ms),
@@ -132,15 +128,10 @@ fn compare(tandem: &[Measurement], linux: &[Measurement], qdisc: &str) -> [Bench
     [
         throughput("upload", medians(|it| it.upload_percent)),
         throughput("download", medians(|it| it.download_percent)),
-        BenchCase {
-            details: json!({ "qdisc": qdisc, "tandem": tandem, "linux": linux }),
-            ..absolute_target_case(
-                "added delay",
-                ours,
-                Some(("Linux", peer)),
-                (&target, is_met),
-            )
-        },
+        BenchCase::new("added delay", ours)
+            .against("Linux", peer)
+            .target(target, is_met)
+            .details(json!({ "qdisc": qdisc, "tandem": tandem, "linux": linux })),
     ]
 }
 

@@ -77,12 +77,6 @@ impl FrameSource {
         }
     }
 
-    /// Sends all later frames on `device` of `host`.
-    pub(crate) fn set_device(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
-        self.link = open_frame_sender(host, device)?;
-        Ok(())
-    }
-
     /// Sends the next batch, and returns the number of frames sent.
     pub(crate) fn send_batch(&mut self) -> anyhow::Result<usize> {
         let batch = self

@@ -12,11 +12,11 @@ mod generator;
 pub(super) mod session;
 mod sink;
 
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -25,13 +25,12 @@ use runtime::Clock;
 use serde_json::json;
 
 use super::fast_path::TrafficProfile;
-use super::report::{BenchCase, TableFormat, json_report};
+use super::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use generator::Generator;
-use lab::failure::OutputFormat;
 use lab::host::Host;
 use lab::process::Process;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
+use lab::sandbox::Sandbox;
 use lab::topology::{SingleNodeNetwork, single};
 use sink::Sink;
 pub(super) use sink::open_sampling_socket;
@@ -94,12 +93,6 @@ pub(crate) struct ForwardingArgs {
     /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub(crate) seconds: u8,
-    /// Table format.
-    #[arg(long, value_enum, default_value_t)]
-    pub(crate) table: TableFormat,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 /// Packet I/O backend.
@@ -179,7 +172,7 @@ impl ForwardingArgs {
     }
 
     /// The session count for a `--port` measurement.
-    fn slow_path_sessions(&self) -> anyhow::Result<u16> {
+    fn slow_path_sessions(&self) -> Result<u16> {
         let first = self
             .sessions
             .first()
@@ -211,30 +204,39 @@ struct SlowPathResult {
     frames_wrong: u64,
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub(crate) fn run(args: &ForwardingArgs) -> ExitCode {
-    match args.port {
-        None => super::fast_path::run(args),
-        Some(port) => sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-            run_slow_path_bench(args, port, sandbox)
-        }),
+impl Benchmark for ForwardingArgs {
+    fn programs(&self) -> Vec<Program> {
+        match self.port {
+            Some(_) => Vec::new(),
+            None => vec![("nft", "nftables")],
+        }
+    }
+
+    fn needs_two_cores(&self) -> bool {
+        true
+    }
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        match self.port {
+            Some(port) => run_slow_path_bench(self, port, run),
+            None => super::fast_path::measure(self, run),
+        }
     }
 }
 
-fn run_slow_path_bench(
-    args: &ForwardingArgs,
-    port: IoBackend,
-    sandbox: &Sandbox,
-) -> anyhow::Result<bool> {
-    let session_count = args.slow_path_sessions()?;
-    require_two_cpu_cores()?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    progress.print_step("building the lab: generator, one node, sink");
+fn run_slow_path_bench(args: &ForwardingArgs, port: IoBackend, run: &Run<'_>) -> Result<Report> {
+    let (session_count, clock) = (args.slow_path_sessions()?, run.clock);
+    run.step("building the lab: generator, one node, sink");
     let network = SingleNodeNetwork::build()?;
     let io_mode = (port.name(), "off");
-    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), io_mode, "")?;
-    progress.print_step(&format!(
+    let mut node = start_node(
+        &network.node,
+        run.sandbox,
+        (&[NODE_CORE], 1),
+        io_mode,
+        str::to_owned,
+    )?;
+    run.step(&format!(
         "opening {session_count} UDP sessions through the NAT"
     ));
     let sessions = session::establish_sessions(&network, session_count, clock, || {
@@ -242,34 +244,20 @@ fn run_slow_path_bench(
         ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
         Ok(())
     })?;
-    progress.print_step(&format!("offering 64-byte frames for {} s", args.seconds));
+    run.step(&format!("offering 64-byte frames for {} s", args.seconds));
     let result = measure_slow_path(&network, &sessions, args, clock)?;
-    progress.clear_spinner();
-    Ok(print_report(args, port, result))
+    Ok(slow_path_report(args, port, result))
 }
 
-/// Starts a node on `cores` with `processors` session processors. `port` and `fast_path` are values for `node.toml`,
-/// and `more` holds extra configuration lines.
+/// Starts a node on `cores` with `processors` session processors, and the configuration that `edit` makes of the
+/// default one. `port` and `fast_path` are values for `node.toml`.
 pub(super) fn start_node(
-    host: &Host,
-    sandbox: &Sandbox,
-    placement: (&[usize], usize),
-    packet_io: (&str, &str),
-    more: &str,
-) -> anyhow::Result<Process> {
-    start_node_with_config(host, sandbox, placement, packet_io, |site| {
-        site.to_owned() + more
-    })
-}
-
-/// Starts a node like [`start_node`], with the configuration that `edit` makes of the default one.
-pub(super) fn start_node_with_config(
     host: &Host,
     sandbox: &Sandbox,
     (cores, processors): (&[usize], usize),
     (port, fast_path): (&str, &str),
     edit: impl Fn(&str) -> String,
-) -> anyhow::Result<Process> {
+) -> Result<Process> {
     let home = sandbox.directory().join("a");
     if home.exists() {
         // Remove the previous node's data: its stored configuration would override the file.
@@ -297,12 +285,12 @@ pub(super) fn start_node_with_config(
 }
 
 /// Pins the calling thread, and the threads and processes that it starts later, to `core`.
-pub(super) fn pin_to_core(core: usize) -> anyhow::Result<()> {
+pub(super) fn pin_to_core(core: usize) -> Result<()> {
     set_affinity(Pid::from_raw(0), &[core])
 }
 
 /// Sets the CPU affinity of `thread` to `cores`. ID 0 is the calling thread.
-pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
+pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
         set.set(*core)?;
@@ -310,22 +298,12 @@ pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
     sched_setaffinity(thread, &set).with_context(|| format!("cannot use cores {cores:?}"))
 }
 
-/// Fails if the machine has fewer than two cores.
-pub(super) fn require_two_cpu_cores() -> anyhow::Result<()> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    ensure!(
-        cores >= 2,
-        "the generator and the node need a core each, and there is only one"
-    );
-    Ok(())
-}
-
 fn measure_slow_path(
     network: &SingleNodeNetwork,
     sessions: &session::EstablishedSessions,
     args: &ForwardingArgs,
     clock: Clock,
-) -> anyhow::Result<SlowPathResult> {
+) -> Result<SlowPathResult> {
     let sink = Sink::start(&network.traffic_sink, sessions)?;
     let generator = Generator::start(&network.traffic_generator, sessions)?;
     std::thread::sleep(WARM_UP_TIME);
@@ -345,7 +323,7 @@ fn measure_slow_path(
     })
 }
 
-fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) -> bool {
+fn slow_path_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) -> Report {
     let SlowPathResult {
         offered_pps,
         forwarded_pps,
@@ -373,31 +351,17 @@ fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) 
         frames_checked.to_string(),
         frames_wrong.to_string(),
     ]);
-    args.table.print(table);
-    println!(
-        "at least {:.0} kpps: {}",
-        TARGET_PPS / 1e3,
-        if pass { "passed" } else { "MISSED" }
+    let (sessions, port) = (
+        args.sessions.first().copied().unwrap_or_default(),
+        port.name(),
     );
-    if args.json {
-        let case = BenchCase {
-            name: format!(
-                "64-byte UDP, {} sessions, source NAT, port {}",
-                args.sessions.first().copied().unwrap_or_default(),
-                port.name()
-            ),
-            ours: Some(forwarded_pps),
-            peer: None,
-            peer_name: "none".to_owned(),
-            ratio: Some(forwarded_pps / TARGET_PPS),
-            bar: format!("ours >= {TARGET_PPS}"),
-            pass: Some(pass),
-            details: json!({ "offered_pps": offered_pps, "compared": frames_checked, "wrong": frames_wrong }),
-        };
-        println!(
-            "{}",
-            json_report("forwarding", "packets/s", &[case], &json!(offered_pps))
-        );
-    }
-    pass
+    let name = format!("64-byte UDP, {sessions} sessions, source NAT, port {port}");
+    let details =
+        json!({ "offered_pps": offered_pps, "compared": frames_checked, "wrong": frames_wrong });
+    let mut case =
+        BenchCase::new(name, forwarded_pps).target(format!("ours >= {TARGET_PPS}"), pass);
+    case.ratio = Some(forwarded_pps / TARGET_PPS);
+    Report::new("packets/s", [case.details(details)])
+        .with_table(table)
+        .with_ceiling(json!(offered_pps))
 }

@@ -13,10 +13,10 @@ use runtime::Clock;
 use types::Instant;
 
 use super::pair::{RouterPair, SessionCounts};
+use crate::runner::{Program, Run};
 use lab::host::{Host, NetChange, UnknownUnicastPolicy};
 use lab::process::Process;
 use lab::progress::Progress;
-use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
@@ -37,7 +37,7 @@ const KEEPALIVED_STARTUP_DELAY: Duration = Duration::from_millis(1500);
 const MIN_REPLICATED_SESSIONS_PERCENT: u32 = 99;
 
 /// The required programs, each with the Debian package that provides it.
-const REQUIRED_PROGRAMS: [(&str, &str); 5] = [
+pub(super) const KEEPALIVED_PROGRAMS: [Program; 5] = [
     (KEEPALIVED_PROGRAM, "keepalived"),
     ("conntrackd", "conntrackd"),
     ("nft", "nftables"),
@@ -55,13 +55,8 @@ const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"
 #[error("these packages are missing: {0}\ninstall them with: sudo apt-get install {0}")]
 pub(super) struct MissingPackages(String);
 
-/// Fails unless keepalived, conntrackd and the other programs of the Linux baseline are installed.
-pub(super) fn check_installed() -> Result<(), MissingPackages> {
-    check_programs(&REQUIRED_PROGRAMS)
-}
-
 /// Fails unless all `programs` are installed.
-pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), MissingPackages> {
+pub(super) fn check_programs(programs: &[Program]) -> Result<(), MissingPackages> {
     let missing: Vec<_> = programs
         .iter()
         .filter(|(program, _)| find_program(program).is_none())
@@ -98,20 +93,19 @@ pub(super) struct KeepalivedPair {
 impl KeepalivedPair {
     /// Builds the network, and starts both routers.
     pub(super) fn build(
+        run: &Run<'_>,
         unknown: UnknownUnicastPolicy,
-        sandbox: &Sandbox,
         advertisement_ms: u16,
         background_sessions: u32,
-        clock: Clock,
     ) -> anyhow::Result<Self> {
-        let directory = sandbox.directory().join("peer");
+        let directory = run.sandbox.directory().join("peer");
         let network = PairNetwork::build_with_unknown_unicast(unknown)?;
         let mut peer = Self {
             network,
             directory,
             advertisement_ms,
             background_sessions,
-            clock,
+            clock: run.clock,
             processes: Vec::new(),
             takeover_ready_at: Instant::START,
         };

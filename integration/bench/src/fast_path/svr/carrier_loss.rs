@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use serde_json::json;
 
-use super::case_without_baseline;
 use super::chain::UDP_PORT_PREFERRING_SECOND_PATH;
 use crate::fast_path::{BenchContext, final_received_count};
 use crate::report::BenchCase;
@@ -41,12 +40,8 @@ impl BenchContext<'_> {
         );
         let pass = lost < MAX_OUTAGE_MS && moved > f64::from(IDLE_SESSIONS);
         let details = json!({ "sent": sent, "lost": lost, "moved_at_the_hub": moved });
-        Ok(case_without_baseline(
-            "a path loses its carrier".to_owned(),
-            lost.into(),
-            bar,
-            pass,
-            details,
-        ))
+        Ok(BenchCase::new("a path loses its carrier", f64::from(lost))
+            .target(bar, pass)
+            .details(details))
     }
 }

@@ -155,15 +155,6 @@ impl RouterChain {
 impl ChainRouter {
     /// Starts the router's node with an empty data directory.
     pub(super) fn start(&mut self, peers: Option<SvrOptions>) -> Result<()> {
-        self.start_with_extra_config(peers, "")
-    }
-
-    /// Starts the router's node with an empty data directory, and with `lines` added to its configuration.
-    pub(super) fn start_with_extra_config(
-        &mut self,
-        peers: Option<SvrOptions>,
-        lines: &str,
-    ) -> Result<()> {
         if self.directory.exists() {
             std::fs::remove_dir_all(&self.directory)?;
         }
@@ -174,10 +165,7 @@ impl ChainRouter {
             &bootstrap,
             format!("fast-path = \"untagged\"\n{}", file.text),
         )?;
-        std::fs::write(
-            self.directory.join("site.conf"),
-            self.configuration(peers) + lines,
-        )?;
+        std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
         let mut command = Command::new(&self.program);
         command.args(["node", "--config"]).arg(bootstrap);
         set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
@@ -202,16 +190,11 @@ impl ChainRouter {
 
     /// The CPU time used by the node's session processors.
     pub(super) fn session_processor_cpu_time(&self) -> Result<Duration> {
-        self.cpu_time_of_threads("SessionProc")
-    }
-
-    /// The CPU time used by the node's threads whose names start with `prefix`.
-    pub(super) fn cpu_time_of_threads(&self, prefix: &str) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for (id, _) in self
             .thread_ids_and_names()?
             .iter()
-            .filter(|(_, name)| name.starts_with(prefix))
+            .filter(|(_, name)| name.starts_with("SessionProc"))
         {
             let fields = std::fs::read_to_string(format!("/proc/{id}/schedstat"))?;
             sum += Duration::from_nanos(fields.split(' ').next().unwrap_or_default().parse()?);

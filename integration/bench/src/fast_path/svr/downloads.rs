@@ -12,7 +12,6 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::case_without_baseline;
 use super::chain::RouterChain;
 use super::streams::DownloadRunner;
 use crate::fast_path::BenchContext;
@@ -202,13 +201,9 @@ impl BenchContext<'_> {
             "{count} downloads, {what}, {}",
             options.session_recovery_detection
         );
-        Ok(case_without_baseline(
-            name,
-            half,
-            bar,
-            is_in_time && times.len() == count as usize,
-            details,
-        ))
+        Ok(BenchCase::new(name, half)
+            .target(bar, is_in_time && times.len() == count as usize)
+            .details(details))
     }
 }
 

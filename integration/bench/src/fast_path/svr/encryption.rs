@@ -16,8 +16,8 @@ use serde_json::Value;
 use super::chain::RouterChain;
 use crate::fast_path::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
-use crate::peer::{check_programs, program_path, run_for_stdout};
-use crate::report::{BenchCase, ratio_to_baseline_case};
+use crate::peer::{program_path, run_for_stdout};
+use crate::report::BenchCase;
 
 const IPERF_ROUNDS: u16 = 3;
 const MIN_SPEEDUP_OVER_WIREGUARD_GO: f64 = 2.0;
@@ -37,12 +37,6 @@ impl Drop for WireguardProcess {
 impl BenchContext<'_> {
     /// `has_router_tso` gives the hub's device towards the server the segmentation offload that most NICs have.
     pub(super) fn encrypted_throughput(&self, has_router_tso: bool) -> Result<BenchCase> {
-        check_programs(&[
-            ("ethtool", "ethtool"),
-            ("iperf3", "iperf3"),
-            ("wg", "wireguard-tools"),
-            ("wireguard-go", "wireguard-go"),
-        ])?;
         let ours = {
             let mut chain = RouterChain::build(self.sandbox)?;
             chain.start(Some(SvrOptions {
@@ -78,10 +72,11 @@ impl BenchContext<'_> {
         } else {
             ""
         };
-        Ok(ratio_to_baseline_case(
+        Ok(BenchCase::rates(
             &format!("encrypted iperf3{variant}, Mbit/s"),
             &ours,
-            ("wireguard-go", &theirs),
+            "wireguard-go",
+            &theirs,
             MIN_SPEEDUP_OVER_WIREGUARD_GO,
         ))
     }

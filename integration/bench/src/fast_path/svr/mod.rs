@@ -9,26 +9,21 @@ mod encryption;
 mod path_failure;
 mod streams;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
-use runtime::Clock;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::datagram::Endpoints;
 use super::traffic::{FrameSource, Recirculator};
 use super::{BenchContext, FIRST_CLIENT, final_received_count};
-use crate::forwarding::require_two_cpu_cores;
 use crate::forwarding::session::device_mac;
-use crate::peer::check_programs;
-use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use chain::RouterChain;
-use lab::failure::OutputFormat;
 use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::SvrOptions;
 use path_failure::ProbeSessionPath;
@@ -55,22 +50,16 @@ Examples:
 pub(crate) struct SvrArgs {
     /// Run only this part. May be repeated.
     #[arg(long, value_enum)]
-    pub(crate) part: Vec<SvrBenchPart>,
+    part: Vec<SvrBenchPart>,
     /// Duration of each packet rate measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub(crate) seconds: u8,
+    seconds: u8,
     /// Sessions on the path that fails.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_024..=500_000))]
-    pub(crate) moved: u32,
+    moved: u32,
     /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub(crate) downloads: u16,
-    /// Table format.
-    #[arg(long, value_enum, default_value_t)]
-    pub(crate) table: TableFormat,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub(crate) json: bool,
+    downloads: u16,
 }
 
 /// A part of the SVR benchmark.
@@ -105,63 +94,59 @@ struct ChainWithGenerator {
     chain: RouterChain,
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub(crate) fn run(args: &SvrArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
+impl Benchmark for SvrArgs {
+    fn programs(&self) -> Vec<Program> {
+        let mut programs = vec![("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")];
+        if self.part.contains(&SvrBenchPart::Encryption) {
+            programs.extend([
+                ("ethtool", "ethtool"),
+                ("iperf3", "iperf3"),
+                ("wg", "wireguard-tools"),
+                ("wireguard-go", "wireguard-go"),
+            ]);
+        }
+        programs
+    }
 
-fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
-    require_two_cpu_cores()?;
-    check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let bench = BenchContext {
-        sandbox,
-        clock,
-        seconds: args.seconds.into(),
-    };
-    let wants = |part| args.part.is_empty() || args.part.contains(&part);
-    let (mut cases, mut transports) = (Vec::new(), Vec::new());
-    if wants(SvrBenchPart::Forwarding) {
-        progress.print_step("Tandem, plain forwarding");
-        let plain = bench.measure_tandem(None)?;
-        progress.print_step("Linux, plain and with a tunnel");
-        let [routed, tunnel] = bench.measure_linux()?;
-        progress.print_step("Tandem, between waypoints");
-        let ours = bench.measure_tandem(Some(SvrOptions::default()))?;
-        cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
-        transports.extend([ours, plain, routed, tunnel]);
+    fn needs_two_cores(&self) -> bool {
+        true
     }
-    if wants(SvrBenchPart::PathFailure) {
-        cases.extend(bench.measure_path_failures(args.moved, &progress)?);
-    }
-    if wants(SvrBenchPart::CarrierLoss) {
-        progress.print_step("a path loses its carrier");
-        cases.push(bench.measure_carrier_loss()?);
-    }
-    if wants(SvrBenchPart::Recovery) {
-        for recovery in ["packet-based", "inactivity-based"] {
-            progress.print_step(&format!("a router loses its downloads, {recovery}"));
-            cases.extend(bench.measure_restarts_and_takeover(args.downloads, recovery)?);
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let bench = BenchContext::new(run, self.seconds);
+        let wants = |part| self.part.is_empty() || self.part.contains(&part);
+        let (mut cases, mut transports) = (Vec::new(), Vec::new());
+        if wants(SvrBenchPart::Forwarding) {
+            run.step("Tandem, plain forwarding");
+            let plain = bench.measure_tandem(None)?;
+            run.step("Linux, plain and with a tunnel");
+            let [routed, tunnel] = bench.measure_linux()?;
+            run.step("Tandem, between waypoints");
+            let ours = bench.measure_tandem(Some(SvrOptions::default()))?;
+            cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
+            transports.extend([ours, plain, routed, tunnel]);
         }
-    }
-    if args.part.contains(&SvrBenchPart::Encryption) {
-        progress.print_step("encrypted iperf3: Tandem, then wireguard-go");
-        for has_router_tso in [false, true] {
-            cases.push(bench.encrypted_throughput(has_router_tso)?);
+        if wants(SvrBenchPart::PathFailure) {
+            cases.extend(bench.measure_path_failures(self.moved, &run.progress)?);
         }
+        if wants(SvrBenchPart::CarrierLoss) {
+            run.step("a path loses its carrier");
+            cases.push(bench.measure_carrier_loss()?);
+        }
+        if wants(SvrBenchPart::Recovery) {
+            for recovery in ["packet-based", "inactivity-based"] {
+                run.step(&format!("a router loses its downloads, {recovery}"));
+                cases.extend(bench.measure_restarts_and_takeover(self.downloads, recovery)?);
+            }
+        }
+        if self.part.contains(&SvrBenchPart::Encryption) {
+            run.step("encrypted iperf3: Tandem, then wireguard-go");
+            for has_router_tso in [false, true] {
+                cases.push(bench.encrypted_throughput(has_router_tso)?);
+            }
+        }
+        Ok(Report::new("by case", cases).with_table(results_table(&transports)))
     }
-    progress.clear_spinner();
-    if !transports.is_empty() {
-        args.table.print(results_table(&transports));
-    }
-    let passed = print_verdicts(&cases);
-    if args.json {
-        println!("{}", json_report("svr", "by case", &cases, &Value::Null));
-    }
-    Ok(passed)
 }
 
 fn results_table(transports: &[ForwardingMethodResult]) -> Table {
@@ -193,42 +178,19 @@ fn tunnel_comparison_case(
     let ratio = ours.pps / tunnel.pps;
     let micros =
         |result: &ForwardingMethodResult| result.first_packet_cpu.map(|it| it.as_secs_f64() * 1e6);
-    BenchCase {
-        name: "established sessions".to_owned(),
-        ours: Some(ours.pps),
-        peer: Some(tunnel.pps),
-        peer_name: tunnel.name.to_owned(),
-        ratio: Some(ratio),
-        bar: format!(
-            "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
-            ours.overhead_bytes
-        ),
-        pass: Some(ratio >= 2.5 && ours.overhead_bytes < 0.5),
-        details: json!({
-            "plain_pps": plain.pps, "overhead_bytes": ours.overhead_bytes, "peer_overhead_bytes": tunnel.overhead_bytes,
-            "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
-        }),
-    }
-}
-
-/// Builds a benchmark case that has a target but no baseline for comparison.
-fn case_without_baseline(
-    name: String,
-    ours: f64,
-    target: String,
-    pass: bool,
-    details: Value,
-) -> BenchCase {
-    BenchCase {
-        name,
-        ours: Some(ours),
-        peer: None,
-        peer_name: String::new(),
-        ratio: None,
-        bar: target,
-        pass: Some(pass),
-        details,
-    }
+    let bar = format!(
+        "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
+        ours.overhead_bytes
+    );
+    let pass = ratio >= 2.5 && ours.overhead_bytes < 0.5;
+    let details = json!({
+        "plain_pps": plain.pps, "overhead_bytes": ours.overhead_bytes, "peer_overhead_bytes": tunnel.overhead_bytes,
+        "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
+    });
+    BenchCase::new("established sessions", ours.pps)
+        .against(tunnel.name, tunnel.pps)
+        .target(bar, pass)
+        .details(details)
 }
 
 impl BenchContext<'_> {

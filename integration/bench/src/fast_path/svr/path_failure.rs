@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use serde_json::json;
 
 use super::chain::{RouterChain, UDP_PORT_PREFERRING_SECOND_PATH};
-use super::{ChainWithGenerator, FRAME_BYTES, SLOW_PATH_PPS, case_without_baseline};
+use super::{ChainWithGenerator, FRAME_BYTES, SLOW_PATH_PPS};
 use crate::fast_path::{BenchContext, final_received_count};
 use crate::report::BenchCase;
 use lab::topology::pair_witness::SERVER;
@@ -95,13 +95,12 @@ impl BenchContext<'_> {
             && modify_queue_depth > 0.0
             && lost <= most;
         let details = json!({ "moved_at_the_hub": sessions_moved, "queued": modify_queue_depth, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
-        Ok(case_without_baseline(
+        Ok(BenchCase::new(
             format!("a path with {sessions} sessions fails, {}", probe.as_str()),
             duration_s,
-            bar,
-            pass,
-            details,
-        ))
+        )
+        .target(bar, pass)
+        .details(details))
     }
 
     /// Measures a path failure while all sessions carry traffic, so that they move without rate limiting. The generator
@@ -154,7 +153,9 @@ impl BenchContext<'_> {
         );
         let pass = sessions_moved >= f64::from(sessions) && duration_s < 2.0 && lost == 0;
         let details = json!({ "moved_at_the_hub": sessions_moved, "sent": sent, "lost": lost });
-        Ok(case_without_baseline(name, duration_s, bar, pass, details))
+        Ok(BenchCase::new(name, duration_s)
+            .target(bar, pass)
+            .details(details))
     }
 
     pub(super) fn open_sessions_on_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
