@@ -1,41 +1,38 @@
 //! Builds a cluster with `cluster init` and `cluster join`, including its certificates.
 
-use std::process::Command;
-
 use anyhow::{Context as _, Result, ensure};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
+use lab::site::RouterSpec;
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
-use crate::{Pair, PairOptions, wait};
+use crate::{Pair, router_running, wait};
 
 impl Pair {
-    /// Bootstraps a cluster on node A alone, and waits until that node is active.
-    pub fn bootstrap_first_node(sandbox: &Sandbox, program: &str) -> Result<Self> {
-        Self::bootstrap_with_edited_files(sandbox, program, &|_, text| text.to_owned())
-    }
-
-    /// Bootstraps a cluster on node A with configuration files changed by `edit_file`, and waits until that node is
-    /// active.
-    pub fn bootstrap_with_edited_files(
-        sandbox: &Sandbox,
-        program: &str,
-        rewrite_generated_file: &dyn Fn(&str, &str) -> String,
-    ) -> Result<Self> {
-        let files = PairOptions {
-            quorum_mode: QuorumMode::Freeze,
-            rewrite_generated_file,
-            ..PairOptions::default()
-        };
-        let mut pair = Self::build_without_starting(sandbox, program, files)?;
-        let site = pair.member_dir(Member::Node(Side::A)).join("site.conf");
-        let site = site.to_str().context("a path in Unicode")?;
-        let init = ["init", "--cluster", "lab", "--router", "pair"];
-        pair.run_cluster_setup(Side::A, &[&init[..], &["--configuration", site]].concat())?;
+    /// Creates a cluster without a witness by `cluster init` on node A, and waits until that node is active.
+    pub fn bootstrap(sandbox: &Sandbox, router: RouterSpec) -> Result<Self> {
+        let mut pair = Self::build(sandbox, router.quorum(QuorumMode::Freeze))?;
+        pair.node(Side::A).init_cluster()?;
         pair.start(Member::Node(Side::A))?;
         pair.wait_until_active(Side::A)?;
         Ok(pair)
+    }
+
+    /// Like [`Pair::bootstrap`], with the default router of `program`.
+    pub fn bootstrap_first_node(sandbox: &Sandbox, program: &str) -> Result<Self> {
+        Self::bootstrap(sandbox, router_running(program))
+    }
+
+    /// Like [`Pair::bootstrap`], with the configuration that `rewrite` makes of the name and text of `site.conf`.
+    pub fn bootstrap_with_edited_files(
+        sandbox: &Sandbox,
+        program: &str,
+        rewrite: &dyn Fn(&str, &str) -> String,
+    ) -> Result<Self> {
+        let router = router_running(program);
+        let text = rewrite("site.conf", &router.config_text()?);
+        Self::bootstrap(sandbox, router.config(&text))
     }
 
     /// Joins node B and waits until `show ha` on both nodes reports "protected" (full redundancy). Checks that node A
@@ -53,14 +50,7 @@ impl Pair {
 
     /// Joins and starts node B, and waits only until node A lists it as a member.
     pub fn start_second_node(&mut self) -> Result<()> {
-        let printed = wait::until("a token", || {
-            let printed = self.run_cli(Side::A, &["cluster", "token", "--json"])?;
-            ensure!(printed.exit_code == Some(0), "{}", printed.text);
-            Ok(Some(printed.text))
-        })?;
-        let reply: Value = serde_json::from_str(&printed)?;
-        let token = reply.get("token").and_then(Value::as_str);
-        self.run_cluster_setup(Side::B, &["join", "--token", token.context("a token")?])?;
+        self.node(Side::B).join_cluster(self.node(Side::A))?;
         self.start(Member::Node(Side::B))?;
         wait::until_true("the second member", || {
             Ok(self.member_names(Side::A)? == ["a", "b"])
@@ -92,8 +82,6 @@ impl Pair {
         Ok(members.into_iter().flatten().filter_map(each).collect())
     }
 
-    /// Runs `cluster init` or `cluster join` on a node, which creates its certificate and replaces the lab's
-    /// `node.toml`.
     /// Checks that the LAN and WAN devices of a node are closed to its Linux, now and at the next boot.
     pub fn expect_closed_ports(&self, side: Side) -> Result<()> {
         let member = Member::Node(side);
@@ -113,30 +101,5 @@ impl Pair {
             }
         }
         Ok(())
-    }
-
-    fn run_cluster_setup(&self, side: Side, args: &[&str]) -> Result<()> {
-        let home = self.member_dir(Member::Node(side));
-        std::fs::remove_file(home.join("node.toml"))?;
-        let (own, peer) = (
-            side.switched_ha_address(),
-            side.other().switched_ha_address(),
-        );
-        let link = format!("ha0={own}:7401,{peer}:7401,ha0");
-        let address = format!("{own}:7400");
-        let mut command = self.cli_command(&["cluster"]);
-        command.args(args);
-        command.args(["--node", side.name(), "--address", &address]);
-        command.args(["--ha-link", &link, "--directory"]).arg(&home);
-        command.arg("--data-directory").arg(home.join("data"));
-        // Run in the node's namespace, from which the cluster CA is reachable.
-        let host = self.host(Member::Node(side));
-        let output = host.run(move || Command::output(&mut command))??;
-        ensure!(output.status.success(), "{output:?}");
-        let file = home.join("node.toml");
-        let text = std::fs::read_to_string(&file)?;
-        let socket = self.api_socket(side);
-        let socket = format!("api-socket = \"{}\"\n", socket.display());
-        Ok(std::fs::write(file, socket + &text)?)
     }
 }

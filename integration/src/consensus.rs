@@ -1,9 +1,8 @@
 //! Runs `show cluster`, `configure commit` and `request cluster …` on a node and reads the results.
 
-use std::process::Output;
-
 use anyhow::{Context as _, Result, ensure};
 use lab::cluster::Member;
+pub use lab::site::CliOutput;
 use lab::topology::Side;
 use serde_json::Value;
 
@@ -92,55 +91,10 @@ impl ClusterStatus {
     }
 }
 
-/// The exit status and output of a CLI command.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct CliOutput {
-    /// The exit code, or `None` if a signal ended the command.
-    pub exit_code: Option<i32>,
-    /// Standard output followed by standard error.
-    pub text: String,
-}
-
-impl CliOutput {
-    /// Fails unless the command succeeded and its output contains `expected`.
-    pub fn expect_success(&self, expected: &str) -> Result<()> {
-        self.expect_exit(0, &[expected])
-    }
-
-    /// Fails unless the command exited with `exit` and its output contains all of `words`.
-    pub fn expect_exit(&self, exit: i32, words: &[&str]) -> Result<()> {
-        let contains_all = words.iter().all(|words| self.text.contains(words));
-        ensure!(
-            self.exit_code == Some(exit) && contains_all,
-            "{exit} and {words:?} were expected of {:?}:\n{}",
-            self.exit_code,
-            self.text
-        );
-        Ok(())
-    }
-}
-
-impl From<Output> for CliOutput {
-    fn from(output: Output) -> Self {
-        let texts = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-        Self {
-            exit_code: output.status.code(),
-            text: texts.concat(),
-        }
-    }
-}
-
 impl Pair {
     /// Runs `show cluster` on a node and parses the result.
     pub fn cluster_status(&self, side: Side) -> Result<ClusterStatus> {
         ClusterStatus::from_json(&self.show(side, "cluster")?)
-    }
-
-    /// Runs the CLI with `args` against a node's API socket.
-    pub fn run_cli(&self, side: Side, args: &[&str]) -> Result<CliOutput> {
-        let mut command = self.cli_command(args);
-        command.arg("--socket").arg(self.api_socket(side));
-        Ok(command.output()?.into())
     }
 
     /// Commits `text` with `configure commit`, based on that node's newest revision.

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Parser;
 use lab::sandbox::Sandbox;
+pub use lab::site::authority_config;
 use lab::topology::Side;
 use serde_json::Value;
 
@@ -27,22 +28,6 @@ pub fn with_random_nat_ports(name: &str, text: &str) -> String {
         return [text, &authority_config(RANDOM_NAT_PORTS_CONFIG)].concat();
     }
     text.to_owned()
-}
-
-/// Prefixes each of `lines` with `config authority`. A line that contains `NODE` is repeated for nodes a and b.
-pub fn authority_config(lines: &str) -> String {
-    let for_nodes = |line: &str| {
-        let nodes: &[&str] = if line.contains("NODE") {
-            &["a", "b"]
-        } else {
-            &[""]
-        };
-        let lines = nodes
-            .iter()
-            .map(|node| format!("config authority {}\n", line.replace("NODE", node)));
-        lines.collect::<Vec<_>>()
-    };
-    lines.lines().flat_map(for_nodes).collect()
 }
 
 impl Pair {

@@ -12,15 +12,16 @@ pub mod icmp;
 pub mod memory;
 pub mod packages;
 pub mod pair;
-pub mod partition;
+
 pub mod release;
 pub mod reply;
 pub mod routes;
 pub mod show;
 pub mod sockets;
 pub mod svr;
-pub mod wait;
+
 pub mod wall_clock;
 
 pub use disk::TestFileSystem;
-pub use pair::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS};
+pub use lab::wait;
+pub use pair::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, router_running};

@@ -7,12 +7,13 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
+use lab::topology::Side;
 use lab::topology::svr_peers::{self, FILE_SERVER, Hub, SvrOptions};
-use lab::topology::{Side, SiteOptions};
 use serde_json::Value;
 
 use crate::reply::{array_field, string_field};
-use crate::{Pair, PairOptions, sockets, wait};
+use crate::{Pair, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, router_running, sockets, wait};
 
 /// The two sites of an SVR test: the branch and the hub.
 #[derive(Debug)]
@@ -38,17 +39,8 @@ impl SvrSites {
         options: SvrOptions,
         prepare_provider: impl FnOnce(&Host) -> Result<()>,
     ) -> Result<Self> {
-        let edit = |name: &str, text: &str| match name {
-            "site.conf" => {
-                text.to_owned() + &svr_peers::branch_config("pair", &Side::BOTH, options)
-            }
-            _ => text.to_owned(),
-        };
-        let files = PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        };
-        let (branch, active) = Pair::start_all(sandbox, program, files)?;
+        let branch = svr_peers::branch_config("pair", &Side::BOTH, options);
+        let (branch, active) = Pair::launch(sandbox, router_running(program).more_config(&branch))?;
         prepare_provider(&branch.network.server)?;
         Self::start_hub_for(branch, active, program, options)
     }
@@ -59,12 +51,9 @@ impl SvrSites {
         program: &str,
         options: SvrOptions,
     ) -> Result<Self> {
-        let site = SiteOptions {
-            vrrp_interval_ms: crate::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-            ..SiteOptions::default()
-        };
-        let files = |side, home: &_| svr_peers::dual_router_branch_files(side, home, site, options);
-        let (branch, active) = Pair::start_dual_router(sandbox, program, files)?;
+        let router = router_running(program).vrrp_interval_ms(VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+        let (branch, active) =
+            Pair::launch(sandbox, svr_peers::dual_router_branch(&router, options))?;
         Self::start_hub_for(branch, active, program, options)
     }
 
@@ -74,8 +63,12 @@ impl SvrSites {
         program: &str,
         options: SvrOptions,
     ) -> Result<Self> {
-        let home = branch.directory().join("hub");
-        let mut hub = Hub::build(&branch.network, Path::new(program), &home, options)?;
+        let mut hub = Hub::build(
+            &branch.network,
+            Path::new(program),
+            branch.directory(),
+            options,
+        )?;
         hub.start()?;
         let peers = Self {
             hub,
@@ -101,11 +94,10 @@ impl SvrSites {
 
     /// Cuts the power of the branch's active node, and waits for the takeover.
     pub fn fail_over(&mut self) -> Result<()> {
-        self.branch.power_off(self.active_branch_node)?;
-        self.active_branch_node = self.active_branch_node.other();
         self.branch
-            .wait_until_active(self.active_branch_node)
-            .map(drop)
+            .fail_over(self.active_branch_node, Fault::PowerCut)?;
+        self.active_branch_node = self.branch.active;
+        Ok(())
     }
 
     /// A metric from `show stats` on the branch's active node.

@@ -41,9 +41,7 @@ impl Pair {
 
     /// Starts a member with its wall clock `offset_s` seconds ahead. Kills its process first if one is running.
     pub fn start_with_clock_offset(&mut self, member: Member, offset_s: i64) -> Result<()> {
-        if self.process_id(member).is_ok() {
-            self.kill(member)?;
-        }
+        self.instance_mut(member).kill_if_started()?;
         self.write_clock_offset(member, offset_s)?;
         self.start_with_fake_clock(member)
     }

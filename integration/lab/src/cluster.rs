@@ -38,8 +38,8 @@ impl Member {
         }
     }
 
-    /// The `tandem` subcommand that runs this member.
-    const fn subcommand(self) -> &'static str {
+    /// The kind of member, which is also the `tandem` subcommand that runs it.
+    pub const fn kind(self) -> &'static str {
         match self {
             Self::Node(_) => "node",
             Self::Witness => "witness",
@@ -143,7 +143,7 @@ impl Cluster {
         let home = self.member_directory(member);
         let mut command = Command::new(&self.program);
         command
-            .arg(member.subcommand())
+            .arg(member.kind())
             .arg("--config")
             .arg(home.join("node.toml"));
         let host = match member {

@@ -6,9 +6,11 @@
 //! host ─ lan0 ══════ port ─┘                that several links can be cut in one batch
 //! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use parking_lot::Mutex;
 use types::MacAddr;
 
 use crate::host::{Host, HostError, NetChange, UnknownUnicastPolicy, VethEnd};
@@ -48,7 +50,7 @@ impl SwitchPort {
 /// The parameters for connecting a host to a switch.
 #[derive(Clone, Copy, Debug)]
 pub struct PortConfig<'a> {
-    /// The name of the bridge to connect to.
+    /// The name of the bridge to connect to. The switch adds it if it is missing.
     pub bridge: &'a str,
     /// The device's name at the host.
     pub device: &'a str,
@@ -75,6 +77,9 @@ impl<'a> PortConfig<'a> {
 pub struct Switch {
     host: Host,
     next_index: AtomicU32,
+    bridges: Mutex<BTreeSet<String>>,
+    /// The newest port of each device, by the names of the host and the device.
+    ports: Mutex<BTreeMap<(String, String), SwitchPort>>,
 }
 
 /// The first interface index used on a switch. The kernel reports carrier loss immediately only if a veth's index
@@ -95,6 +100,8 @@ impl Switch {
         Ok(Self {
             host,
             next_index: AtomicU32::new(FIRST_IFINDEX),
+            bridges: Mutex::default(),
+            ports: Mutex::default(),
         })
     }
 
@@ -103,21 +110,66 @@ impl Switch {
         &self.host
     }
 
-    /// Adds a bridge: one broadcast domain.
+    /// Adds a bridge, which is one broadcast domain, unless the switch has it already.
     pub fn add_bridge(&self, name: &str) -> Result<(), HostError> {
-        self.host.apply(&[NetChange::AddBridge(name)])
+        if self.bridges.lock().insert(name.to_owned()) {
+            self.host.apply(&[NetChange::AddBridge(name)])?;
+        }
+        Ok(())
     }
 
     /// Connects `host` to a bridge by a veth pair, with both ends up and offloads disabled on the host's end.
     pub fn connect(&self, host: &Host, plug: PortConfig<'_>) -> Result<SwitchPort, HostError> {
+        let port = self.add_port(host, plug, |index| format!("p{index}"))?;
+        self.restore_carriers([&port])?;
+        host.disable_offloads(plug.device)?;
+        host.apply(&[NetChange::Up(plug.device)])?;
+        Ok(port)
+    }
+
+    /// Connects `host` to a bridge with the kernel's offloads and GRO. The port is named `HOST-DEVICE`, and is still down.
+    pub fn connect_with_offloads(
+        &self,
+        host: &Host,
+        plug: PortConfig<'_>,
+    ) -> Result<SwitchPort, HostError> {
+        let port = self.add_port(host, plug, |_| format!("{}-{}", host.name(), plug.device))?;
+        host.enable_gro(plug.device)?;
+        host.apply(&[NetChange::Up(plug.device)])?;
+        Ok(port)
+    }
+
+    /// The port to which `device` of `host` is connected.
+    pub fn port(&self, host: &Host, device: &str) -> Result<SwitchPort, HostError> {
+        let port = self
+            .ports_of(host)
+            .into_iter()
+            .find(|it| it.device == device);
+        port.ok_or_else(|| host.missing(format!("switch port for {device}")))
+    }
+
+    /// All ports to which `host` is connected.
+    pub fn ports_of(&self, host: &Host) -> Vec<SwitchPort> {
+        let ports = self.ports.lock();
+        let own = ports.iter().filter(|((name, _), _)| name == host.name());
+        own.map(|(_, port)| port.clone()).collect()
+    }
+
+    fn add_port(
+        &self,
+        host: &Host,
+        plug: PortConfig<'_>,
+        name: impl FnOnce(u32) -> String,
+    ) -> Result<SwitchPort, HostError> {
         let PortConfig {
             bridge,
             device,
             mac,
             unknown_unicast,
         } = plug;
+        self.add_bridge(bridge)?;
         let index = self.next_index.fetch_add(1, Ordering::Relaxed);
-        let name = format!("p{index}");
+        let name = name(index);
         self.host.apply(&[
             NetChange::Veth {
                 local: VethEnd {
@@ -137,16 +189,16 @@ impl Switch {
                 bridge,
                 unknown_unicast,
             },
-            NetChange::Up(&name),
         ])?;
-        host.disable_offloads(device)?;
-        host.apply(&[NetChange::Up(device)])?;
-        Ok(SwitchPort {
+        let port = SwitchPort {
             name,
             bridge: bridge.to_owned(),
             device: device.to_owned(),
             unknown_unicast,
-        })
+        };
+        let key = (host.name().to_owned(), device.to_owned());
+        self.ports.lock().insert(key, port.clone());
+        Ok(port)
     }
 
     /// Lets the link at `port` accept frames that the host's native XDP program redirects, as real NICs do.
@@ -169,6 +221,18 @@ impl Switch {
             .map(|port| NetChange::Down(&port.name))
             .collect();
         self.host.apply(&downs)
+    }
+
+    /// Sets all `ports` up in one netlink batch.
+    pub fn restore_carriers<'a>(
+        &self,
+        ports: impl IntoIterator<Item = &'a SwitchPort>,
+    ) -> Result<(), HostError> {
+        let ups: Vec<_> = ports
+            .into_iter()
+            .map(|it| NetChange::Up(&it.name))
+            .collect();
+        self.host.apply(&ups)
     }
 
     /// Cuts the link of `host` at `port`.
@@ -218,7 +282,7 @@ impl DirectLink {
     pub fn between(one: &Host, other: &Host, device: &str) -> Result<Self, HostError> {
         static CREATED_DIRECT_LINK_COUNT: AtomicU32 = AtomicU32::new(0);
         one.apply(&[NetChange::Veth {
-            // See FIRST_INDEX.
+            // See FIRST_IFINDEX.
             local: VethEnd {
                 device,
                 index: Some(

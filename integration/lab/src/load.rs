@@ -7,12 +7,14 @@ use anyhow::ensure;
 use runtime::Clock;
 
 use crate::progress::Progress;
-use crate::topology::PairNetwork;
+use crate::site::{Site, Traffic};
 use crate::topology::pair_witness::{SERVER, SERVER_V6};
+use crate::topology::{PairNetwork, Side};
 use crate::traffic::tcp::FailureCountsByError;
 use crate::traffic::{
     EchoServer, Ping, ProbeReport, TcpOptions, TcpReport, TcpTraffic, UdpProbe, unix_nanos,
 };
+use crate::wait::WAIT_TIMEOUT;
 
 /// The port of the echo protocol (RFC 862).
 pub const ECHO_PORT: u16 = 7;
@@ -36,6 +38,52 @@ pub struct TrafficLoad {
     udp: UdpProbe,
     udp_v6: UdpProbe,
     pings: [Ping; 2],
+    clock: Clock,
+    progress: Progress,
+}
+
+/// The effect of one fault on a [`TrafficLoad`].
+#[derive(Debug)]
+pub struct Outage {
+    /// The time of the fault in Unix nanoseconds.
+    pub failed_at_ns: u64,
+    /// The counters of the TCP connections, once they have resumed.
+    pub tcp: TcpReport,
+    /// The number of TCP connections that exchanged a data block after the fault.
+    pub tcp_survivors: u64,
+    /// The result of [`TrafficLoad::probe_reports_since`] the fault.
+    pub probes: [(ProbeReport, bool); 4],
+}
+
+impl Traffic for TrafficLoad {
+    type Impact = Outage;
+
+    fn wait_until_replicated(&self, site: &mut Site) -> anyhow::Result<()> {
+        site.wait_for_session_count(self.expected_session_count(), WAIT_TIMEOUT)
+            .map(drop)
+    }
+
+    fn reset(&self) {
+        self.tcp.reset_longest_stall();
+    }
+
+    fn wait_until_recovered(
+        &self,
+        site: &mut Site,
+        _: Side,
+        failed_at_ns: u64,
+    ) -> anyhow::Result<Outage> {
+        self.tcp.start_liveness_check();
+        let tcp =
+            self.wait_until_tcp_resumes(self.clock, &self.progress, || site.check_running())?;
+        let tcp_survivors = self.tcp.confirmed_alive_count();
+        Ok(Outage {
+            failed_at_ns,
+            tcp,
+            tcp_survivors,
+            probes: self.probe_reports_since(failed_at_ns),
+        })
+    }
 }
 
 /// The final counters of the traffic.
@@ -110,6 +158,8 @@ impl TrafficLoad {
             udp,
             udp_v6,
             pings,
+            clock,
+            progress: progress.clone(),
         })
     }
 

@@ -113,7 +113,8 @@ impl Process {
         self.signal(Signal::SIGSTOP)
     }
 
-    fn signal(&self, signal: Signal) -> Result<(), ProcessError> {
+    /// Sends `signal` to the process.
+    pub fn signal(&self, signal: Signal) -> Result<(), ProcessError> {
         let id = i32::try_from(self.child.id()).map_err(io::Error::other);
         id.and_then(|id| Ok(signal::kill(Pid::from_raw(id), signal)?))
             .map_err(|source| self.stop_error(source))
@@ -133,12 +134,7 @@ impl Process {
 
     /// The last `lines` lines of the process's log.
     pub fn log_tail(&self, lines: usize) -> String {
-        let text = std::fs::read(&self.log).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let all: Vec<_> = text.lines().collect();
-        all.get(all.len().saturating_sub(lines)..)
-            .unwrap_or_default()
-            .join("\n")
+        file_tail(&self.log, lines)
     }
 
     fn stop_error(&self, source: io::Error) -> ProcessError {
@@ -164,4 +160,12 @@ pub fn resident_bytes(id: u32) -> anyhow::Result<u64> {
     let number = line.and_then(|line| line.split_whitespace().next());
     let kib: u64 = number.context("no VmRSS")?.parse()?;
     Ok(kib * 1024)
+}
+
+/// The last `lines` lines of the file at `path`, or nothing if it cannot be read.
+pub fn file_tail(path: &Path, lines: usize) -> String {
+    let text = std::fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let earlier = text.lines().count().saturating_sub(lines);
+    text.lines().skip(earlier).collect::<Vec<_>>().join("\n")
 }

@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use runtime::Clock;
 
 /// Prints progress messages.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Progress {
     clock: Clock,
     bar: Option<ProgressBar>,

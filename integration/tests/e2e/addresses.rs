@@ -4,13 +4,13 @@ use std::io;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::partition::LanOrWan::{Lan, Wan};
 use integration::sockets::{connect_tcp, connect_udp, frame_sender};
 use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 use serde_json::Value;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use integration::consensus::{ClusterStatus, ForcedQuorumRecord};
-use integration::partition::LanOrWan::{Lan, Wan};
 use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::files::PEER_SILENCE_TO_FORCE_QUORUM;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 use lab::topology::{QuorumMode, Side};

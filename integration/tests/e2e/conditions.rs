@@ -12,13 +12,15 @@ use lab::harness::{Case, case};
 use lab::link::{LinkFault, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::SiteSpec;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{Side, SiteOptions, dual_router};
+use lab::topology::{Side, dual_router};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime::Clock;
 
 use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(stopped_tracked_process_causes_a_failover),
@@ -44,18 +46,11 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
         "t{}-name-of-a-program",
         Clock::start().unix_millis() % 100_000_000
     );
-    let options = SiteOptions {
-        vrrp_interval_ms: integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-        ..SiteOptions::default()
-    };
-    let files = |side, home: &_| {
-        let mut files = dual_router::router_files(side, home, options, "allow");
-        for file in &mut files {
-            file.text = with_preemption(&file.text);
-        }
-        files
-    };
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
+    let base = router()
+        .vrrp_interval_ms(integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)
+        .edit_config(with_preemption);
+    let site = SiteSpec::dual_router(|side| dual_router::router(base.clone(), side, "allow"));
+    let (mut pair, first) = Pair::launch(sandbox, site)?;
     let file = pair.directory().join(&name);
     std::os::unix::fs::symlink(find_program("cat")?, &file)?;
     nix::unistd::mkfifo(&file.with_extension("in"), nix::sys::stat::Mode::S_IRWXU)?;

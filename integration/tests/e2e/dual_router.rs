@@ -10,12 +10,13 @@ use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::SiteSpec;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{Side, SiteOptions, dual_router};
+use lab::topology::{Side, dual_router};
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(transport_state_enforcement_allow_accepts_a_mid_flow_connection_with_large_windows),
@@ -37,13 +38,8 @@ fn connection_after_failover(
     sandbox: &Sandbox,
     enforcement: &str,
 ) -> Result<(Pair, TcpStream, TcpStream)> {
-    let options = SiteOptions {
-        vrrp_interval_ms: integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-        ..SiteOptions::default()
-    };
-    let files = |side, home: &_| dual_router::router_files(side, home, options, enforcement);
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
-    dual_router::add_server_route_to_lan(&pair.network)?;
+    let router = router().vrrp_interval_ms(integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+    let (mut pair, first) = Pair::launch(sandbox, dual_router::site(&router, enforcement))?;
     let (mut client, mut server) = open_tcp_connection(&pair)?;
     sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
     ensure!(
@@ -96,31 +92,16 @@ fn transport_state_enforcement_block_drops_and_counts_mid_flow_segments(
 }
 
 fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox) -> Result<()> {
-    let options = SiteOptions {
-        vrrp_interval_ms: 2_000,
-        ..SiteOptions::default()
-    };
-    let files = |side: Side, home: &_| {
-        let mut files = dual_router::router_files(side, home, options, "allow");
+    let site = SiteSpec::dual_router(|side| {
         let (name, other) = (side.name(), if side == Side::A { 3 } else { 2 });
-        for subnet in ["192.0.2", "203.0.113"] {
-            let track = format!(
-                "config authority router edge-{name} redundancy-group pair track {subnet}.{other}"
-            );
-            let lines = [
-                &track,
-                " other-router true\n",
-                &track,
-                " bfd multiplier 4\n",
-            ]
-            .concat();
-            if let Some(site) = files.last_mut() {
-                site.text += &lines;
-            }
-        }
-        files
-    };
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
+        let tracks = ["192.0.2", "203.0.113"].map(|subnet| {
+            let track = format!("router edge-{name} redundancy-group pair track {subnet}.{other}");
+            format!("{track} other-router true\n{track} bfd multiplier 4\n")
+        });
+        dual_router::router(router().vrrp_interval_ms(2_000), side, "allow")
+            .settings(&tracks.concat())
+    });
+    let (mut pair, first) = Pair::launch(sandbox, site)?;
     let second = first.other();
     let is_up = |pair: &Pair| {
         wait::until_true("both sessions of BFD", || {
@@ -157,13 +138,8 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
 }
 
 fn stopping_router_hands_over_and_last_router_refuses_maintenance(sandbox: &Sandbox) -> Result<()> {
-    let options = SiteOptions {
-        vrrp_interval_ms: 1_000,
-        ..SiteOptions::default()
-    };
-    let files = |side, home: &_| dual_router::router_files(side, home, options, "allow");
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
-    dual_router::add_server_route_to_lan(&pair.network)?;
+    let site = dual_router::site(&router().vrrp_interval_ms(1_000), "allow");
+    let (mut pair, first) = Pair::launch(sandbox, site)?;
     let probe = RouteProbe::start(&pair, SERVER.into())?;
     // A router that has just started does not take over for four advertisement intervals.
     pair.expect_no_failover(first, Duration::from_secs(4))?;

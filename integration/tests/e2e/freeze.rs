@@ -4,11 +4,11 @@ use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::consensus::ClusterStatus;
-use integration::partition::LanOrWan::{Lan, Wan};
 use integration::{Pair, PairOptions, TestFileSystem, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;

@@ -119,6 +119,11 @@ const SUITES: &[Suite] = &[
     ("vrrp_changes", vrrp_changes::CASES),
 ];
 
+/// The default router, which runs the binary under test.
+fn router() -> lab::site::RouterSpec {
+    integration::router_running(TANDEM_BINARY)
+}
+
 fn main() -> ExitCode {
     harness::main(SUITES)
 }

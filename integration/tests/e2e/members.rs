@@ -4,11 +4,11 @@ use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::flows::with_random_nat_ports;
-use integration::partition::LanOrWan::{Lan, Wan};
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use raft_state::port_block;

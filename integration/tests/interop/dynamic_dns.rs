@@ -10,12 +10,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::partition::LanOrWan;
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::pppoe::{PASSWORD, SESSION_DEVICE, USER_NAME};
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER_V6;
 use lab::topology::pppoe::{provider_options, start_provider};

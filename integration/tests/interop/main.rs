@@ -130,6 +130,16 @@ const SUITES: &[Suite] = &[
     ("doctor", doctor::CASES),
 ];
 
+/// The binary under test: `TANDEM_PROGRAM`, or else this build.
+fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or_else(|_| TANDEM_BINARY.to_owned())
+}
+
+/// The default router, which runs the binary under test.
+fn router() -> lab::site::RouterSpec {
+    integration::router_running(&program())
+}
+
 fn main() -> ExitCode {
     // The chroot of `.ci/frr10` has only the packages that its cases need.
     if std::env::var_os("TANDEM_SKIP_PACKAGE_CHECK").is_none()

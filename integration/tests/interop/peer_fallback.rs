@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, sockets, wait};
-use lab::cluster::{Member, MemberFile};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::SiteSpec;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER};
 use lab::topology::{Side, dual_router};
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(router_uses_its_peers_uplink_while_its_own_is_down)];
 
@@ -64,14 +65,8 @@ fn wait_until_server_sees(client: &UdpSocket, server: &UdpSocket, side: Side) ->
 }
 
 fn router_uses_its_peers_uplink_while_its_own_is_down(sandbox: &Sandbox) -> Result<()> {
-    let files = |side, home: &_| {
-        let configuration = MemberFile {
-            name: "site.conf",
-            text: site_config(side),
-        };
-        vec![dual_router::node_toml(side, home), configuration]
-    };
-    let (mut pair, _) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
+    let edge = |side| dual_router::edge_router(router(), side).config(&site_config(side));
+    let (mut pair, _) = Pair::launch(sandbox, SiteSpec::dual_router(edge))?;
     let network = &pair.network;
     let client = sockets::bind_udp(&network.client, CLIENT.into())?;
     let server = sockets::bind_udp(&network.server, SERVER.into())?;

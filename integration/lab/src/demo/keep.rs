@@ -7,22 +7,21 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use nix::mount::{MsFlags, mount};
 
-use super::testbed::Testbed;
-use crate::cluster::Member;
 use crate::host::Host;
 use crate::sandbox::{NETNS_DIRECTORY, Sandbox};
+use crate::site::Site;
 use crate::topology::Side;
 
 /// Prints how to access the lab, then waits for Ctrl-C. `page` holds the API key and extra text to print if the web
 /// page is enabled.
 pub(super) fn wait_for_ctrl_c(
-    testbed: &Testbed,
+    site: &Site,
     sandbox: &Sandbox,
     page: Option<(&str, &str)>,
 ) -> anyhow::Result<()> {
     let directory = sandbox.directory().join(NETNS_DIRECTORY);
     fs::create_dir_all(&directory)?;
-    let hosts = testbed.cluster.network().hosts();
+    let hosts = site.network.hosts();
     for host in hosts {
         bind_namespace_to_file(host, &directory.join(host.name()))?;
     }
@@ -35,7 +34,7 @@ pub(super) fn wait_for_ctrl_c(
     println!("  {}", sandbox.nsenter_command(&directory.join("client")));
     println!("To query the nodes:");
     for side in Side::BOTH {
-        let socket = testbed.cluster.api_socket(Member::Node(side));
+        let socket = site.api_socket(side);
         println!(
             "  {} show ha --socket {}",
             sandbox.program().display(),
@@ -62,7 +61,7 @@ pub(super) fn wait_for_ctrl_c(
 
 /// Enables the API as docs/operate/api.md describes, applies the router `settings` and returns the API key.
 pub(super) fn enable_api(
-    testbed: &Testbed,
+    site: &Site,
     sandbox: &Sandbox,
     settings: &[String],
 ) -> anyhow::Result<String> {
@@ -85,7 +84,7 @@ pub(super) fn enable_api(
     shell
         .arg("shell")
         .arg("--socket")
-        .arg(testbed.cluster.api_socket(Member::Node(Side::A)))
+        .arg(site.api_socket(Side::A))
         .stdin(Stdio::null());
     shell
         .args(access.map(|line| format!("config authority access-management {line}")))

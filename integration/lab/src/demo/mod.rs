@@ -1,7 +1,7 @@
 //! `tandem demo`: kills the active router under traffic and checks that all sessions survive.
 //!
 //! ```text
-//! args ─► testbed: network, cluster, traffic ─► rounds: fail, measure, restore ─► report: timeline, JSON
+//! args ─► site: network, cluster, traffic ─► rounds: fail, measure, restore ─► report: timeline, JSON
 //! ```
 //! Everything runs in private namespaces ([`crate::sandbox`]) and is removed with them.
 
@@ -22,9 +22,9 @@ use crate::failure::OutputFormat;
 use crate::load::TrafficLoad;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
-use crate::topology::SiteOptions;
+use crate::site::{RouterSpec, Site, scenario};
+use crate::topology::dual_router;
 use report::DemoReport;
-use testbed::Testbed;
 
 /// Options of `tandem demo`.
 #[derive(Clone, Debug, Args)]
@@ -79,28 +79,24 @@ pub fn run(args: &DemoArgs) -> ExitCode {
 fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let options = SiteOptions {
-        vrrp_interval_ms: args.advertisement_interval,
-        ..SiteOptions::default()
-    };
-    let mut testbed = match args.topology {
-        Deployment::DualNode => Testbed::build(sandbox, options, clock, &progress)?,
-        Deployment::DualRouter => Testbed::build_dual_router(sandbox, options, clock, &progress)?,
-    };
-    testbed.wait_until_ready(&progress)?;
-    let network = testbed.cluster.network();
-    let traffic = TrafficLoad::start(network, args.connections, clock, &progress)?;
-    let mut rounds = Vec::new();
-    for number in 1..=args.rounds {
-        let round = round::run_round(&mut testbed, &traffic, number, &progress)?;
-        progress.print_line(&round.format_timeline());
-        rounds.push(round);
-        // With `--keep`, also restore the killed node after the last round.
-        if number < args.rounds || args.keep {
-            round::restart_killed_node(&mut testbed, &mut rounds, &progress)?;
+    let router =
+        RouterSpec::new(sandbox.current_executable()).vrrp_interval_ms(args.advertisement_interval);
+    let mut site = build_site(router, args.topology, sandbox, &progress)?;
+    let start_traffic =
+        |site: &Site| TrafficLoad::start(&site.network, args.connections, clock, &progress);
+    let report = scenario::run(&mut site, start_traffic, |site, _, traffic| {
+        let mut rounds = Vec::new();
+        for number in 1..=args.rounds {
+            let round = round::run_round(site, &traffic, number, &progress)?;
+            progress.print_line(&round.format_timeline());
+            rounds.push(round);
+            // With `--keep`, also restore the killed node after the last round.
+            if number < args.rounds || args.keep {
+                round::restart_killed_node(site, &mut rounds, &progress)?;
+            }
         }
-    }
-    let report = DemoReport::new(args, rounds, traffic.stop()?);
+        Ok(DemoReport::new(args, rounds, traffic.stop()?))
+    })?;
     progress.clear_spinner();
     println!("{}", report.summary_text());
     if let Some(file) = &args.json {
@@ -109,11 +105,36 @@ fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoRepo
     if args.keep {
         let has_page = args.topology == Deployment::DualNode;
         let key = has_page
-            .then(|| keep::enable_api(&testbed, sandbox, &[]))
+            .then(|| keep::enable_api(&site, sandbox, &[]))
             .transpose()?;
-        keep::wait_for_ctrl_c(&testbed, sandbox, key.as_deref().map(|key| (key, "")))?;
+        keep::wait_for_ctrl_c(&site, sandbox, key.as_deref().map(|key| (key, "")))?;
     }
     Ok(report)
+}
+
+/// Builds the site, and announces the start of its members.
+fn build_site(
+    router: RouterSpec,
+    deployment: Deployment,
+    sandbox: &Sandbox,
+    progress: &Progress,
+) -> anyhow::Result<Site> {
+    let (spec, equipment, members) = match deployment {
+        Deployment::DualNode => (
+            router.site(),
+            "three switches, two nodes, a witness",
+            "the witness and both nodes",
+        ),
+        Deployment::DualRouter => (
+            dual_router::site(&router, "allow"),
+            "two switches, two routers",
+            "both routers",
+        ),
+    };
+    progress.print_step(&format!("building the lab: client, server, {equipment}"));
+    let site = spec.progress(progress).build(sandbox.directory())?;
+    progress.print_step(&format!("starting {members}"));
+    Ok(site)
 }
 
 /// Prints the JSON report as the last line of output, and writes it to `file` unless that is `-`.

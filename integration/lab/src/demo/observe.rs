@@ -11,15 +11,15 @@ use comfy_table::{Table, presets};
 use runtime::Clock;
 use serde_json::json;
 
-use super::testbed::{READY_TIMEOUT, Testbed};
-use super::{keep, round};
+use super::{Deployment, build_site, keep, round};
 use crate::failure::EXIT_MISSING_PACKAGE;
 use crate::failure::OutputFormat;
 use crate::load::TrafficLoad;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
-use crate::topology::SiteOptions;
+use crate::site::{RouterSpec, Site};
 use crate::topology::pair_witness::WITNESS_ADDRESS;
+use crate::wait::{WAIT_TIMEOUT, monotonic_now};
 use prometheus::Prometheus;
 
 const TCP_CONNECTION_COUNT: u32 = 50;
@@ -71,8 +71,9 @@ pub fn run(args: &ObserveArgs) -> ExitCode {
 fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut testbed = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
-    testbed.wait_until_ready(&progress)?;
+    let router = RouterSpec::new(sandbox.current_executable());
+    let mut site = build_site(router, Deployment::DualNode, sandbox, &progress)?;
+    site.start_and_wait()?;
     progress.print_step("starting Prometheus, which scrapes both nodes each second");
     let collector = format!("http://{WITNESS_ADDRESS}:4318");
     let mut settings = vec!["system api prometheus true".to_owned()];
@@ -80,23 +81,18 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
         args.keep
             .then(|| format!("system opentelemetry endpoint {collector}")),
     );
-    let key = keep::enable_api(&testbed, sandbox, &settings)?;
-    let _prometheus = Prometheus::start(&testbed, &sandbox.directory().join("prometheus"), &key)?;
-    wait_until_query_sum_reached(&testbed, FAILOVER_PROMQL_CHECKS[0])?;
+    let key = keep::enable_api(&site, sandbox, &settings)?;
+    let _prometheus = Prometheus::start(&site, &sandbox.directory().join("prometheus"), &key)?;
+    wait_until_query_sum_reached(&site, FAILOVER_PROMQL_CHECKS[0])?;
 
-    let traffic = TrafficLoad::start(
-        testbed.cluster.network(),
-        TCP_CONNECTION_COUNT,
-        clock,
-        &progress,
-    )?;
-    let mut rounds = [round::run_round(&mut testbed, &traffic, 1, &progress)?];
+    let traffic = TrafficLoad::start(&site.network, TCP_CONNECTION_COUNT, clock, &progress)?;
+    let mut rounds = [round::run_round(&mut site, &traffic, 1, &progress)?];
     progress.print_step("waiting for Prometheus to mark the node down");
-    wait_until_query_sum_reached(&testbed, ("Is away", "up == bool 0", 1.0))?;
-    round::restart_killed_node(&mut testbed, &mut rounds, &progress)?;
+    wait_until_query_sum_reached(&site, ("Is away", "up == bool 0", 1.0))?;
+    round::restart_killed_node(&mut site, &mut rounds, &progress)?;
     progress.print_step("querying Prometheus");
     let answers =
-        FAILOVER_PROMQL_CHECKS.map(|request| wait_until_query_sum_reached(&testbed, request));
+        FAILOVER_PROMQL_CHECKS.map(|request| wait_until_query_sum_reached(&site, request));
     let answers = answers.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     progress.clear_spinner();
     print_query_results(&answers, args.json);
@@ -107,24 +103,23 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
              collector runs in that shell, such as otel-tui.",
             prometheus::LISTEN_ADDRESS
         );
-        keep::wait_for_ctrl_c(&testbed, sandbox, Some((&key, &more)))?;
+        keep::wait_for_ctrl_c(&site, sandbox, Some((&key, &more)))?;
     }
     traffic.stop().map(drop)
 }
 
 /// Repeats a query until the sum over both nodes reaches its minimum, and returns each node's value.
 fn wait_until_query_sum_reached(
-    testbed: &Testbed,
+    site: &Site,
     (_, query, least): (&str, &str, f64),
 ) -> anyhow::Result<[f64; 2]> {
-    let clock = testbed.clock;
-    let deadline = clock.now() + READY_TIMEOUT;
+    let deadline = monotonic_now() + WAIT_TIMEOUT;
     loop {
-        match Prometheus::query(testbed, query) {
+        match Prometheus::query(site, query) {
             Ok([a, b]) if a + b >= least => return Ok([a, b]),
-            _ if clock.now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            _ if monotonic_now() < deadline => std::thread::sleep(POLL_INTERVAL),
             Ok([a, b]) => {
-                bail!("Prometheus still returns {a} and {b} for '{query}' after {READY_TIMEOUT:?}")
+                bail!("Prometheus still returns {a} and {b} for '{query}' after {WAIT_TIMEOUT:?}")
             }
             Err(error) => {
                 return Err(error.context(format!("Prometheus query '{query}' failed")));

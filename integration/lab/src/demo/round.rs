@@ -5,13 +5,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde::Serialize;
 
-use super::testbed::{READY_TIMEOUT, Testbed};
 use crate::load::TrafficLoad;
 use crate::observe::FailoverTimeline;
 use crate::progress::Progress;
+use crate::site::{Fault, Site};
 use crate::topology::Side;
 use crate::traffic::timeline::nanos_to_millis;
 use crate::traffic::{PingReport, ProbeReport, TcpReport};
+use crate::wait::{WAIT_TIMEOUT, monotonic_now};
 
 /// Pause before a failure, which shows the machine's background packet loss.
 const PAUSE_BEFORE_NODE_FAILURE: Duration = Duration::from_millis(500);
@@ -63,35 +64,23 @@ pub(super) struct TakeoverPhases {
 
 /// Runs one round: kills the active node and measures the effect on the traffic.
 pub(super) fn run_round(
-    testbed: &mut Testbed,
+    site: &mut Site,
     traffic: &TrafficLoad,
     number: u8,
     progress: &Progress,
 ) -> anyhow::Result<DemoRound> {
-    let active = testbed.wait_until_ready(progress)?;
-    let [a, b] = testbed.wait_for_replication(
-        active,
-        traffic.expected_session_count(),
-        READY_TIMEOUT,
-        progress,
-    )?;
-    let (before, copies) = match active {
-        Side::A => (a, b),
-        Side::B => (b, a),
-    };
+    let active = site.wait_until_ready()?;
+    let [before, copies] =
+        site.wait_for_session_count(traffic.expected_session_count(), WAIT_TIMEOUT)?;
     std::thread::sleep(PAUSE_BEFORE_NODE_FAILURE);
-    traffic.tcp.reset_longest_stall();
     progress.print_step(&format!(
         "round {number}: node {} is active; SIGKILL and all its links cut",
         active.name()
     ));
-    let failed_at = testbed.cluster.kill_and_cut_links(active)?;
-    traffic.tcp.start_liveness_check();
-    let clock = testbed.clock;
-    let tcp = traffic
-        .wait_until_tcp_resumes(clock, progress, || Ok(testbed.cluster.check_running()?))?;
+    let outage = site.fail_under(traffic, active, Fault::PowerCut)?;
+    let failed_at = outage.failed_at_ns;
     let survivor = active.other();
-    let view = testbed
+    let view = site
         .ha_status(survivor)
         .context("the surviving node does not answer")?;
     let timeline = latest_failover_if_new(&view.failovers, &copies.failovers);
@@ -100,13 +89,13 @@ pub(super) fn run_round(
         _,
         (ping_v4, v4_answered),
         (ping_v6, v6_answered),
-    ] = traffic.probe_reports_since(failed_at);
+    ] = outage.probes;
     Ok(DemoRound {
         number,
         killed: active.name(),
         survivor: survivor.name(),
-        tcp,
-        tcp_proven: traffic.tcp.confirmed_alive_count(),
+        tcp: outage.tcp,
+        tcp_proven: outage.tcp_survivors,
         udp,
         ping_v4,
         ping_v6,
@@ -125,7 +114,7 @@ pub(super) fn run_round(
 
 /// Restarts the node that the last round killed, and waits until it is ready.
 pub(super) fn restart_killed_node(
-    testbed: &mut Testbed,
+    site: &mut Site,
     rounds: &mut [DemoRound],
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -141,10 +130,10 @@ pub(super) fn restart_killed_node(
         "restoring node {}: links up, process started",
         dead.name()
     ));
-    let started = testbed.clock.now();
-    testbed.cluster.restart_and_restore_links(dead)?;
-    testbed.wait_until_ready(progress)?;
-    let took = testbed.clock.now().saturating_since(started);
+    let started = monotonic_now();
+    site.repair(dead, Fault::PowerCut)?;
+    site.wait_until_ready()?;
+    let took = monotonic_now().saturating_sub(started);
     round.return_ms = Some(nanos_to_millis(
         u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
     ));

@@ -12,7 +12,7 @@ use crate::observe::HaView;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
 use crate::topology::files::{self, SiteOptions};
-use crate::topology::{PairNetwork, Side, dual_router};
+use crate::topology::{PairNetwork, Side};
 
 /// Time limit for the cluster to become ready, at startup and after a node restarts.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -83,38 +83,6 @@ impl Testbed {
             cluster,
             clock,
             deployment: Deployment::DualNode,
-            takeovers_so_far: 0,
-        })
-    }
-
-    /// Builds the same network with two independent routers instead of a cluster.
-    pub(super) fn build_dual_router(
-        sandbox: &Sandbox,
-        options: SiteOptions,
-        clock: Clock,
-        progress: &Progress,
-    ) -> anyhow::Result<Self> {
-        progress.print_step("building the lab: client, server, two switches, two routers");
-        let network = PairNetwork::build()?;
-        dual_router::add_server_route_to_lan(&network)?;
-        let files = |member, home: &std::path::Path| match member {
-            Member::Node(side) => dual_router::router_files(side, home, options, "allow"),
-            Member::Witness => Vec::new(),
-        };
-        let mut cluster = Cluster::create_without_starting(
-            network,
-            sandbox.program(),
-            sandbox.directory(),
-            files,
-        )?;
-        progress.print_step("starting both routers");
-        for side in Side::BOTH {
-            cluster.start(Member::Node(side))?;
-        }
-        Ok(Self {
-            cluster,
-            clock,
-            deployment: Deployment::DualRouter,
             takeovers_so_far: 0,
         })
     }

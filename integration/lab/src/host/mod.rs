@@ -2,13 +2,16 @@
 
 mod change;
 
+use std::fmt::Display;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt;
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use ipnet::IpNet;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -16,11 +19,11 @@ use crate::netns::{NamespaceError, NetNs};
 use crate::sys::{self, Offload, OffloadState};
 pub use change::{ChangeError, NetChange, UnknownUnicastPolicy, VethEnd};
 
-/// A lab host: a named network namespace.
-#[derive(Debug)]
+/// A lab host: a named network namespace, which exists until its last clone and process are gone.
+#[derive(Clone, Debug)]
 pub struct Host {
     name: String,
-    netns: NetNs,
+    netns: Arc<NetNs>,
 }
 
 /// An error while creating or configuring a host.
@@ -43,6 +46,14 @@ pub enum HostError {
         /// The change that failed, and its cause.
         #[source]
         source: ChangeError,
+    },
+    /// The description of a host refers to something that does not exist.
+    #[error("host {host} has no {what}")]
+    Missing {
+        /// The host's name.
+        host: String,
+        /// What the description refers to.
+        what: String,
     },
     /// A kernel setting could not be written.
     #[error("host {host} cannot set {setting} to {value}")]
@@ -97,10 +108,7 @@ impl Host {
     pub fn new(name: &str) -> Result<Self, HostError> {
         let host = name.to_owned();
         let netns = NetNs::new().map_err(|source| HostError::Namespace { host, source })?;
-        let host = Self {
-            name: name.to_owned(),
-            netns,
-        };
+        let host = Self::from_namespace(name, netns);
         for (setting, value) in DEFAULT_SYSCTLS {
             host.set_sysctl(setting, value)?;
         }
@@ -112,7 +120,7 @@ impl Host {
     pub(crate) fn from_namespace(name: &str, netns: NetNs) -> Self {
         Self {
             name: name.to_owned(),
-            netns,
+            netns: Arc::new(netns),
         }
     }
 
@@ -210,6 +218,34 @@ impl Host {
                 host: self.name.clone(),
                 source,
             })
+    }
+
+    /// Adds an address, such as `"192.0.2.7/24"`, to `device`. Without a length it is a host prefix.
+    pub fn add_address(&self, device: &str, prefix: impl Display) -> Result<(), HostError> {
+        self.apply(&[NetChange::Address(device, self.parse_prefix(prefix)?)])
+    }
+
+    /// Adds a route to the prefix `to`, which may be `"default"`.
+    pub fn add_route(&self, to: impl Display, via: impl Display) -> Result<(), HostError> {
+        let via = self.parse_prefix(via)?.addr();
+        let to = match (to.to_string().as_str(), via) {
+            ("default", IpAddr::V4(_)) => self.parse_prefix("0.0.0.0/0"),
+            ("default", IpAddr::V6(_)) => self.parse_prefix("::/0"),
+            (to, _) => self.parse_prefix(to),
+        }?;
+        self.apply(&[NetChange::Route { to, via }])
+    }
+
+    fn parse_prefix(&self, prefix: impl Display) -> Result<IpNet, HostError> {
+        let text = prefix.to_string();
+        let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
+        let prefix = text.parse().ok().or_else(address);
+        prefix.ok_or_else(|| self.missing(format!("valid address in '{text}'")))
+    }
+
+    pub(crate) fn missing(&self, what: String) -> HostError {
+        let host = self.name.clone();
+        HostError::Missing { host, what }
     }
 
     /// Writes a kernel setting below `/proc/sys/net`, its path written with dots.

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::Sandbox;
+use crate::process::file_tail;
 
 /// Path prefix of the directories that keep the logs of failed runs.
 const FAILED_RUN_LOG_DIR_PREFIX: &str = "/tmp/tandem-logs-";
@@ -38,14 +39,9 @@ impl Sandbox {
         // Best effort: the failure itself is reported in any case.
         let _unreadable = find_logs(self.directory(), LOG_SEARCH_DEPTH, &mut logs);
         logs.sort();
-        let end_of = |log: &PathBuf| {
-            let text = fs::read(log).ok()?;
-            let text = String::from_utf8_lossy(&text);
-            let earlier = text.lines().count().saturating_sub(LOG_TAIL_LINES);
-            let end: Vec<_> = text.lines().skip(earlier).collect();
-            Some(format!("\n\n{}:\n{}", log.display(), end.join("\n")))
-        };
-        logs.iter().filter_map(end_of).collect()
+        let end_of =
+            |log: &PathBuf| format!("\n\n{}:\n{}", log.display(), file_tail(log, LOG_TAIL_LINES));
+        logs.iter().map(end_of).collect()
     }
 
     /// Preserves the logs after a failure and prints their location.

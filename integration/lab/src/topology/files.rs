@@ -1,17 +1,17 @@
-//! Generates each member's `node.toml` and the initial configuration that node a proposes.
+//! The lab's standard configuration, and the options that vary it.
 //!
 //! The files use the production formats and are loaded by the normal code path.
 
-use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::time::Duration;
 
 use super::pair_witness::{
-    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS_ADDRESS,
+    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6,
 };
 use super::{RedundancyGroupLayout, Side};
 use crate::cluster::{Member, MemberFile};
+use crate::site::RouterSpec;
 
 /// Options that vary between lab setups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -81,7 +81,7 @@ impl QuorumMode {
     }
 
     /// The `[ha]` section of every `node.toml`.
-    fn node_toml_ha_section(self) -> String {
+    pub(crate) fn node_toml_ha_section(self) -> String {
         match self {
             Self::Witness | Self::SingleNode => String::new(),
             Self::Freeze => "\n[ha]\nwithout-quorum = \"freeze\"\n".to_owned(),
@@ -110,85 +110,27 @@ impl Default for SiteOptions {
     }
 }
 
-/// The TCP port for Raft connections between members.
-const RAFT_PORT: u16 = 7400;
-/// The UDP port for heartbeats between the nodes.
-const HEARTBEAT_PORT: u16 = 7401;
-
 /// Generates the `node.toml` of `member`, whose directory is `home`, and for a node also its `site.conf`.
 pub fn member_files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFile> {
+    files_of(&RouterSpec::new("tandem").options(options), member, home)
+}
+
+pub(super) fn files_of(router: &RouterSpec, member: Member, home: &Path) -> Vec<MemberFile> {
     let mut files = vec![MemberFile {
         name: "node.toml",
-        text: node_toml(member, home, options),
+        text: router.node_toml(member, home),
     }];
     if let Member::Node(_) = member {
-        files.push(MemberFile {
+        files.extend(router.config_text().map(|text| MemberFile {
             name: "site.conf",
-            text: site_config("pair", options.quorum_mode.deployed_nodes(), options),
-        });
+            text,
+        }));
     }
     files
 }
 
-fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
-    let home = home.display();
-    let mut text = format!(
-        "cluster = \"lab\"\nrouter = \"pair\"\nnode = \"{}\"\ninsecure-lab = true\n\
-         data-directory = \"{home}/data\"\napi-socket = \"{home}/tandem.sock\"\n",
-        member.name()
-    );
-    if let Some(timeout) = options.election_timeout_ms {
-        let _infallible = writeln!(text, "election-timeout-ms = {timeout}");
-    }
-    if let Member::Node(_) = member {
-        let _infallible = writeln!(text, "configuration = \"{home}/site.conf\"");
-    }
-    let node = |id, side: Side| (id, Member::Node(side), "node", side.switched_ha_address());
-    for (id, voter, kind, address) in [
-        node(1, Side::A),
-        node(2, Side::B),
-        (3, Member::Witness, "witness", WITNESS_ADDRESS),
-    ] {
-        if !options.quorum_mode.members().contains(&voter) {
-            continue;
-        }
-        let name = voter.name();
-        let direct = match (voter, options.raft_links) {
-            (Member::Node(side), RaftListenLinks::OnBothLinks) => {
-                format!(", \"{}:{RAFT_PORT}\"", side.direct_ha_address())
-            }
-            (Member::Witness, _) | (_, RaftListenLinks::SwitchedLinkOnly) => String::new(),
-        };
-        let _infallible = write!(
-            text,
-            "\n[[member]]\nid = {id}\nname = \"{name}\"\nkind = \"{kind}\"\n\
-             addresses = [\"{address}:{RAFT_PORT}\"{direct}]\n"
-        );
-    }
-    if let Member::Node(side) = member
-        && options.quorum_mode != QuorumMode::SingleNode
-    {
-        let peer = side.other();
-        for (name, local, remote) in [
-            (
-                "ha0",
-                side.switched_ha_address(),
-                peer.switched_ha_address(),
-            ),
-            ("ha1", side.direct_ha_address(), peer.direct_ha_address()),
-        ] {
-            let _infallible = write!(
-                text,
-                "\n[[ha-link]]\nname = \"{name}\"\nlocal = \"{local}:{HEARTBEAT_PORT}\"\n\
-                 remote = \"{remote}:{HEARTBEAT_PORT}\"\ndevice = \"{name}\"\n"
-            );
-        }
-    }
-    text + &options.quorum_mode.node_toml_ha_section()
-}
-
 /// The configuration of a `router` that has the nodes on these `sides`.
-pub(super) fn site_config(router: &str, sides: &[Side], options: SiteOptions) -> String {
+pub(crate) fn site_config(router: &str, sides: &[Side], options: SiteOptions) -> String {
     let nodes: String = sides
         .iter()
         .map(|side| node_config(*side, options))

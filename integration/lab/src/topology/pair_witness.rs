@@ -24,7 +24,8 @@ use types::MacAddr;
 
 pub use self::lan_partition::SPLIT_LAN_HOST;
 use crate::host::{Host, HostError, NetChange, UnknownUnicastPolicy};
-use crate::link::{DirectLink, LinkFault, PortConfig, Switch, SwitchPort};
+use crate::link::{DirectLink, LinkFault, Switch, SwitchPort};
+use crate::site::HostSpec;
 use crate::traffic::unix_nanos;
 
 /// The LAN's virtual IPv4 address, the client's gateway.
@@ -156,34 +157,29 @@ impl PairNetwork {
         unknown_unicast: UnknownUnicastPolicy,
     ) -> Result<Self, HostError> {
         let switch = Switch::new("switch")?;
-        for bridge in ["lan", "wan", "ha"] {
-            switch.add_bridge(bridge)?;
-        }
-        let client = create_end_host(
-            &switch,
-            "client",
-            ("lan", "lan0"),
-            client_addresses(),
-            client_routes(),
-        )?;
-        let server = create_end_host(
-            &switch,
-            "server",
-            ("wan", "wan0"),
-            server_addresses(),
-            server_routes(),
-        )?;
-        let witness = Host::new("witness")?;
-        let witness_link = switch.connect(&witness, PortConfig::new("ha", "ha0"))?;
-        witness.apply(&[NetChange::Address("ha0", ip_prefix(WITNESS_ADDRESS, 24))])?;
+        let client = HostSpec::new("client")
+            .port("lan", "lan0")
+            .addresses([ip_prefix(CLIENT, 24), ip_prefix(CLIENT_V6, 64)])
+            .gateway(LAN_GATEWAY)
+            .gateway(LAN_GATEWAY_V6)
+            .build_on(&switch)?;
+        // The server has no IPv4 route to the LAN, so that only translated packets get replies.
+        let server = HostSpec::new("server")
+            .port("wan", "wan0")
+            .addresses([ip_prefix(SERVER, 24), ip_prefix(SERVER_V6, 64)])
+            .route(ip_prefix(CLIENT_V6, 64), WAN_ADDRESS_V6)
+            .build_on(&switch)?;
+        let witness = HostSpec::new("witness")
+            .port("ha", "ha0")
+            .address(ip_prefix(WITNESS_ADDRESS, 24))
+            .build_on(&switch)?;
+        let witness_link = switch.port(&witness, "ha0")?;
         let node_a = create_node_host(&switch, Side::A, unknown_unicast)?;
         let node_b = create_node_host(&switch, Side::B, unknown_unicast)?;
         let direct = DirectLink::between(&node_a.host, &node_b.host, "ha1")?;
         for (side, node) in [(Side::A, &node_a), (Side::B, &node_b)] {
-            node.host.apply(&[NetChange::Address(
-                "ha1",
-                ip_prefix(side.direct_ha_address(), 30),
-            )])?;
+            node.host
+                .add_address("ha1", ip_prefix(side.direct_ha_address(), 30))?;
         }
         Ok(Self {
             switch,
@@ -331,75 +327,26 @@ fn create_node_host(
     side: Side,
     unknown_unicast: UnknownUnicastPolicy,
 ) -> Result<NodeHost, HostError> {
-    let host = Host::new(side.name())?;
-    // Set before the devices exist, so that they never get a link-local address.
-    host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-    let connect =
-        |network: u8, bridge: &str, device: &str, unknown_unicast: UnknownUnicastPolicy| {
-            let mac = Some(side.mac(network));
-            switch.connect(
-                &host,
-                PortConfig {
-                    bridge,
-                    device,
-                    mac,
-                    unknown_unicast,
-                },
-            )
-        };
     // Once the active router's port is down, a flooding switch would send its frames to the standby. A kernel router
     // forwards them even as backup (contrary to RFC 9568 §6.4.2), which would hide the outage being measured.
-    let lan = connect(1, "lan", "lan0", unknown_unicast)?;
-    let wan = connect(2, "wan", "wan0", unknown_unicast)?;
-    let ha_switch_port = connect(3, "ha", "ha0", UnknownUnicastPolicy::Flood)?;
-    host.apply(&[NetChange::Address(
-        "ha0",
-        ip_prefix(side.switched_ha_address(), 24),
-    )])?;
+    let host = HostSpec::new(side.name())
+        .without_ipv6()
+        .unknown_unicast(unknown_unicast)
+        .port("lan", "lan0")
+        .mac(side.mac(1))
+        .port("wan", "wan0")
+        .mac(side.mac(2))
+        .unknown_unicast(UnknownUnicastPolicy::Flood)
+        .port("ha", "ha0")
+        .mac(side.mac(3))
+        .address(ip_prefix(side.switched_ha_address(), 24))
+        .build_on(switch)?;
     Ok(NodeHost {
+        lan: switch.port(&host, "lan0")?,
+        wan: switch.port(&host, "wan0")?,
+        ha_switch_port: switch.port(&host, "ha0")?,
         host,
-        lan,
-        wan,
-        ha_switch_port,
     })
-}
-
-fn create_end_host(
-    switch: &Switch,
-    name: &str,
-    (bridge, device): (&str, &str),
-    addresses: [IpNet; 2],
-    routes: Vec<(IpNet, IpAddr)>,
-) -> Result<Host, HostError> {
-    let host = Host::new(name)?;
-    switch.connect(&host, PortConfig::new(bridge, device))?;
-    host.apply(&addresses.map(|address| NetChange::Address(device, address)))?;
-    let routes: Vec<_> = routes
-        .into_iter()
-        .map(|(to, via)| NetChange::Route { to, via })
-        .collect();
-    host.apply(&routes)?;
-    Ok(host)
-}
-
-fn client_addresses() -> [IpNet; 2] {
-    [ip_prefix(CLIENT, 24), ip_prefix(CLIENT_V6, 64)]
-}
-
-fn client_routes() -> Vec<(IpNet, IpAddr)> {
-    vec![
-        (ipv4_default_route_prefix(), LAN_GATEWAY.into()),
-        (ip_prefix(Ipv6Addr::UNSPECIFIED, 0), LAN_GATEWAY_V6.into()),
-    ]
-}
-
-fn server_addresses() -> [IpNet; 2] {
-    [ip_prefix(SERVER, 24), ip_prefix(SERVER_V6, 64)]
-}
-
-/// The server's routes. There is no IPv4 route to the LAN, so that only translated packets get replies.
-fn server_routes() -> Vec<(IpNet, IpAddr)> {
-    vec![(ip_prefix(CLIENT_V6, 64), WAN_ADDRESS_V6.into())]
 }
 
 /// The IPv4 default prefix, 0.0.0.0/0.

@@ -8,13 +8,11 @@
 
 use std::path::Path;
 
-use crate::cluster::MemberFile;
-use crate::host::{Host, HostError, NetChange};
-use crate::link::DirectLink;
-
-use super::pair_witness::{
-    CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, ip_prefix, ipv4_default_route_prefix,
-};
+use super::Side;
+use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, ip_prefix};
+use crate::cluster::{Member, MemberFile};
+use crate::host::{Host, HostError};
+use crate::site::{HostSpec, RouterSpec};
 
 /// The hosts of the single-node topology: generator, node and sink.
 #[derive(Debug)]
@@ -30,25 +28,17 @@ pub struct SingleNodeNetwork {
 impl SingleNodeNetwork {
     /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
-        let [traffic_generator, node, traffic_sink] = [
-            Host::new("generator")?,
-            Host::new("node")?,
-            Host::new("sink")?,
-        ];
-        node.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-        DirectLink::between(&traffic_generator, &node, "lan0")?;
-        DirectLink::between(&node, &traffic_sink, "wan0")?;
-        traffic_generator.apply(&[
-            NetChange::Address("lan0", ip_prefix(CLIENT, 24)),
-            NetChange::Route {
-                to: ipv4_default_route_prefix(),
-                via: LAN_GATEWAY.into(),
-            },
-        ])?;
-        traffic_sink.apply(&[
-            NetChange::Address("wan0", ip_prefix(SERVER, 24)),
-            NetChange::Address("wan0", ip_prefix(SERVER_V6, 64)),
-        ])?;
+        let traffic_generator = Host::new("generator")?;
+        let node = HostSpec::new("node")
+            .without_ipv6()
+            .cable(&traffic_generator, "lan0")
+            .build()?;
+        traffic_generator.add_address("lan0", ip_prefix(CLIENT, 24))?;
+        traffic_generator.add_route("default", LAN_GATEWAY)?;
+        let traffic_sink = HostSpec::new("sink")
+            .cable(&node, "wan0")
+            .addresses([ip_prefix(SERVER, 24), ip_prefix(SERVER_V6, 64)])
+            .build()?;
         Ok(Self {
             traffic_generator,
             node,
@@ -57,44 +47,26 @@ impl SingleNodeNetwork {
     }
 }
 
-/// The files of the node whose directory is `home`. `port` and `fast_path` are the `node.toml` values for packet I/O,
-/// and `processors` is the number of session processors.
-pub fn node_files(home: &Path, port: &str, fast_path: &str, processors: usize) -> [MemberFile; 2] {
-    let home = home.display();
-    let bootstrap = format!(
-        "cluster = \"lab\"
-router = \"single\"
-node = \"a\"
-insecure-lab = true
-data-directory = \"{home}/data\"
-api-socket = \"{home}/tandem.sock\"
-configuration = \"{home}/site.conf\"
-port = \"{port}\"
-fast-path = \"{fast_path}\"
-
-[[member]]
-id = 1
-name = \"a\"
-kind = \"node\"
-addresses = [\"127.0.0.1:7400\"]
-"
-    );
-    [
-        MemberFile {
-            name: "node.toml",
-            text: bootstrap,
-        },
-        MemberFile {
-            name: "site.conf",
-            text: SITE_CONFIG.replace(
-                ONE_SESSION_PROCESSOR_CONFIG,
-                &format!("session-processor-count  {processors}"),
-            ),
-        },
-    ]
+/// The router `single`. `port` and `fast_path` are the `node.toml` values for packet I/O, and `processors` is the
+/// number of session processors.
+pub fn router(program: &Path, port: &str, fast_path: &str, processors: usize) -> RouterSpec {
+    let count = format!("session-processor-count  {processors}");
+    RouterSpec::new(program)
+        .named("lab", "single")
+        .standalone("a")
+        .node_keys(&format!("port = \"{port}\""))
+        .fast_path(fast_path)
+        .config(&SITE_CONFIG.replace("session-processor-count  1", &count))
 }
 
-const ONE_SESSION_PROCESSOR_CONFIG: &str = "session-processor-count  1";
+/// The files of [`router`], whose directory is `home`.
+pub fn node_files(home: &Path, port: &str, fast_path: &str, processors: usize) -> Vec<MemberFile> {
+    super::files::files_of(
+        &router(home, port, fast_path, processors),
+        Member::Node(Side::A),
+        home,
+    )
+}
 
 const SITE_CONFIG: &str = "\
 config
@@ -179,11 +151,14 @@ mod tests {
     #[test]
     fn generated_single_node_files_pass_validation() {
         for (port, fast_path) in [("raw", "auto"), ("pnet", "off")] {
-            let [bootstrap, site] = node_files(Path::new("/run/lab"), port, fast_path, 2);
-            let read = config::bootstrap::read(&bootstrap.text);
+            let router = router(Path::new("tandem"), port, fast_path, 2);
+            let read = config::bootstrap::read(
+                &router.node_toml(Member::Node(Side::A), Path::new("/run/lab")),
+            );
             assert!(read.is_ok(), "{read:#?}");
-            assert!(site.text.contains("session-processor-count  2"));
-            let site = config::parse(&site.text).and_then(|site| site.validate());
+            let site = router.config_text().unwrap();
+            assert!(site.contains("session-processor-count  2"));
+            let site = config::parse(&site).and_then(|site| site.validate());
             assert!(site.is_ok(), "{site:#?}");
         }
     }

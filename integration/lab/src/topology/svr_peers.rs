@@ -9,19 +9,16 @@
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::Result;
 
-use super::pair_witness::{
-    SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix, ipv4_default_route_prefix,
-};
-use super::{PairNetwork, Side, SiteOptions};
-use crate::cluster::MemberFile;
-use crate::host::{Host, NetChange};
+use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix};
+use super::{PairNetwork, Side};
+use crate::cluster::Member;
+use crate::host::Host;
 use crate::link::DirectLink;
 use crate::observe::ShowClient;
-use crate::process::Process;
+use crate::site::{HostSpec, Instance, RouterSpec, SiteSpec};
 
 /// The IPv4 address of the file server behind the hub.
 pub const FILE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
@@ -66,100 +63,72 @@ impl Default for SvrOptions {
 /// The hub router of the SVR topology: its host, its process and the server behind it.
 #[derive(Debug)]
 pub struct Hub {
-    process: Option<Process>,
-    /// The hub's host, with `net0`, `net1` and `lan0`, all without addresses.
-    pub router: Host,
+    /// The hub's only node. Its host has `net0`, `net1` and `lan0`, all without addresses.
+    pub node: Instance,
     /// The file server, with `lan0`, [`FILE_SERVER`] and [`FILE_SERVER_V6`].
     pub server: Host,
     /// The link between hub and provider on the first SVR path.
     pub first_svr_path_link: DirectLink,
-    program: PathBuf,
-    home: PathBuf,
 }
 
 impl Hub {
     /// Builds the hub's hosts and files without starting a process. The server host of `network` becomes the provider
-    /// between branch and hub.
+    /// between branch and hub. The hub's files are in the subdirectory `hub` of `directory`.
     pub fn build(
         network: &PairNetwork,
         program: &Path,
-        home: &Path,
+        directory: &Path,
         options: SvrOptions,
     ) -> Result<Self> {
-        let (provider, router, server) = (&network.server, Host::new("hub")?, Host::new("files")?);
-        router.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-        let first_svr_path_link = DirectLink::between(provider, &router, "net0")?;
-        DirectLink::between(provider, &router, "net1")?;
-        DirectLink::between(&router, &server, "lan0")?;
-        provider.apply(&[
-            NetChange::Address("net0", ip_prefix(FIRST_PATH_ISP_ADDRESS, 24)),
-            NetChange::Address("net0", ip_prefix([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
-            NetChange::Address("net1", ip_prefix([198, 19, 1, 1], 24)),
-        ])?;
-        provider.enable_forwarding()?;
-        server.apply(&[
-            NetChange::Address("lan0", ip_prefix(FILE_SERVER, 24)),
-            NetChange::Address("lan0", ip_prefix(FILE_SERVER_V6, 64)),
-            NetChange::Route {
-                to: ipv4_default_route_prefix(),
-                via: [198, 19, 0, 1].into(),
-            },
-            NetChange::Route {
-                to: ip_prefix(Ipv6Addr::UNSPECIFIED, 0),
-                via: [0x2001, 0xdb8, 4, 0, 0, 0, 0, 1].into(),
-            },
-        ])?;
-        std::fs::create_dir_all(home)?;
-        let bootstrap = super::dual_router::single_node_toml("hub", "hub", home);
-        std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
-        std::fs::write(home.join("site.conf"), hub_config(options))?;
+        let provider = &network.server;
+        let host = HostSpec::new("hub").without_ipv6().build()?;
+        let first_svr_path_link = DirectLink::between(provider, &host, "net0")?;
+        DirectLink::between(provider, &host, "net1")?;
+        HostSpec::new("server")
+            .device("net0")
+            .address(ip_prefix(FIRST_PATH_ISP_ADDRESS, 24))
+            .address("2001:db8:3::1/64")
+            .device("net1")
+            .address("198.19.1.1/24")
+            .forwarding()
+            .extend(provider, &network.switch)?;
+        let server = HostSpec::new("files")
+            .cable(&host, "lan0")
+            .addresses([ip_prefix(FILE_SERVER, 24), ip_prefix(FILE_SERVER_V6, 64)])
+            .gateway("198.19.0.1")
+            .gateway("2001:db8:4::1")
+            .build()?;
+        let router = RouterSpec::new(program)
+            .named("hub", "hub")
+            .standalone("hub")
+            .config(&hub_config(options));
+        let node = router.install(Member::Node(Side::A), &host, directory)?;
         Ok(Self {
-            process: None,
-            router,
+            node,
             server,
             first_svr_path_link,
-            program: program.to_owned(),
-            home: home.to_owned(),
         })
     }
 
     /// Selects the binary for the next start.
     pub fn set_program(&mut self, program: PathBuf) {
-        self.program = program;
+        self.node.program = program;
     }
 
     /// Starts the hub's node process.
     pub fn start(&mut self) -> Result<()> {
-        let mut command = Command::new(&self.program);
-        command
-            .args(["node", "--config"])
-            .arg(self.home.join("node.toml"));
-        self.process = Some(Process::start(
-            &self.router,
-            "hub",
-            command,
-            &self.home.join("log"),
-        )?);
-        Ok(())
-    }
-
-    /// Kills the hub's process.
-    pub fn kill(&mut self) -> Result<()> {
-        if let Some(mut process) = self.process.take() {
-            process.kill()?;
-        }
-        Ok(())
+        self.node.start()
     }
 
     /// Kills the hub's process and deletes its data directory.
     pub fn kill_and_delete_data(&mut self) -> Result<()> {
-        self.kill()?;
-        Ok(std::fs::remove_dir_all(self.home.join("data"))?)
+        self.node.kill_if_started()?;
+        self.node.delete_data()
     }
 
     /// A read-only client for the hub's API socket.
     pub fn observer(&self) -> ShowClient {
-        ShowClient::new(&self.program, &self.home.join("tandem.sock"))
+        self.node.show_client()
     }
 }
 
@@ -279,18 +248,12 @@ pub fn adjacency_config(
     )
 }
 
-/// The configuration files of one of two independent routers that together form the SVR branch site.
-pub fn dual_router_branch_files(
-    side: Side,
-    home: &Path,
-    timers: SiteOptions,
-    options: SvrOptions,
-) -> Vec<MemberFile> {
-    let mut files = super::dual_router::router_files(side, home, timers, "reset");
-    if let Some(file) = files.last_mut() {
-        file.text += &branch_config(&format!("edge-{}", side.name()), &[side], options);
-    }
-    files
+/// A branch site of two independent routers.
+pub fn dual_router_branch(base: &RouterSpec, options: SvrOptions) -> SiteSpec {
+    SiteSpec::dual_router(|side| {
+        let branch = branch_config(&format!("edge-{}", side.name()), &[side], options);
+        super::dual_router::router(base.clone(), side, "reset").more_config(&branch)
+    })
 }
 
 /// An X25519 key pair in base64.

@@ -97,7 +97,7 @@ impl Site {
     }
 
     /// The host of the first provider.
-    pub(super) const fn isp(&self) -> &Host {
+    pub(super) fn isp(&self) -> &Host {
         &self.pair.network.server
     }
 

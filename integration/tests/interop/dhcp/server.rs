@@ -5,11 +5,11 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
-use integration::partition::LanOrWan;
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 use nix::sys::signal::{Signal, kill};

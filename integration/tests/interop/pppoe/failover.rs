@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::partition::LanOrWan;
 use integration::wait;
 use lab::cluster::Member;
 use lab::load::ECHO_PORT;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, RedundancyGroupLayout, Side};
 use lab::traffic::{EchoServer, UdpProbe, unix_nanos};

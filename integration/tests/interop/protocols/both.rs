@@ -3,16 +3,18 @@
 use anyhow::{Result, ensure};
 use integration::routes::{REMOTE_HOST, RouteProbe};
 use integration::{Pair, wait};
-use lab::cluster::{Member, MemberFile};
+use lab::cluster::Member;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::SiteSpec;
 use lab::topology::{Side, dual_router};
 
 use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use super::{
-    BGP_CONFIG, EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, TANDEM_BINARY,
-    expect_no_frr_restart_or_error, start_with_provider,
+    BGP_CONFIG, EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, expect_no_frr_restart_or_error, router,
+    start_with_provider,
 };
+use crate::router;
 
 /// Node a's own WAN address, with which the provider peers.
 const NODE_A_WAN_ADDRESS: &str = "203.0.113.2";
@@ -77,17 +79,9 @@ B neighbor 203.0.113.10 bfd interval 200
 pub(super) fn provider_route_follows_the_active_role_between_two_routers(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let files = |side, home: &_| {
-        let text = include_str!("../../../../proto/config/examples/dual-router.conf").to_owned();
-        vec![
-            dual_router::node_toml(side, home),
-            MemberFile {
-                name: "site.conf",
-                text,
-            },
-        ]
-    };
-    let (mut pair, _) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
+    let text = include_str!("../../../../proto/config/examples/dual-router.conf");
+    let edge = |side| dual_router::edge_router(router(), side).config(text);
+    let (mut pair, _) = Pair::launch(sandbox, SiteSpec::dual_router(edge))?;
     let provider = ProviderRouter::start(
         &pair,
         RoutingSoftware::Bird,

@@ -82,11 +82,11 @@ impl Site {
         })
     }
 
-    pub(super) const fn client(&self) -> &Host {
+    pub(super) fn client(&self) -> &Host {
         &self.pair.network.client
     }
 
-    pub(super) const fn provider(&self) -> &Host {
+    pub(super) fn provider(&self) -> &Host {
         &self.pair.network.server
     }
 

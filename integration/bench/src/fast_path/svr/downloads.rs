@@ -18,14 +18,15 @@ use crate::fast_path::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
 use crate::peer::{program_path, run_to_completion};
 use crate::report::{BenchCase, median};
-use lab::cluster::{Cluster, Member};
+use lab::cluster::Member;
 use lab::host::Host;
 use lab::observe::ShowClient;
+use lab::site::{Fault, RouterSpec, Site};
+use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::{
     self, FILE_SERVER, FIRST_PATH_ISP_ADDRESS, Hub, NAT_RULES, SvrOptions,
 };
-use lab::topology::{PairNetwork, Side, SiteOptions};
 
 /// How long the servers keep sending after the router has recovered all sessions.
 const SEND_TIME_AFTER_RECOVERY: Duration = Duration::from_secs(1);
@@ -73,10 +74,10 @@ impl BenchContext<'_> {
     pub(super) fn measure_takeover(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
         let (mut branch, _hub, all) = self.start_nat_downloads("takeover", count, options)?;
         let lost = self.clock.now();
-        branch.suspend_and_cut_links(Side::A)?;
+        branch.inject(Side::A, Fault::Halt)?;
         self.measure_recovery(
             ("the other router takes over behind a NAT", options),
-            &branch.show_client(Side::B),
+            &branch.node(Side::B).show_client(),
             (all, count, lost),
         )
     }
@@ -88,7 +89,7 @@ impl BenchContext<'_> {
         name: &str,
         count: u16,
         options: SvrOptions,
-    ) -> Result<(Cluster, Hub, DownloadRunner)> {
+    ) -> Result<(Site, Hub, DownloadRunner)> {
         let options = SvrOptions {
             branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
             ..options
@@ -97,37 +98,23 @@ impl BenchContext<'_> {
         let home = directory
             .join(name)
             .join(options.session_recovery_detection);
-        let timers = SiteOptions {
-            vrrp_interval_ms: 100,
-            ..SiteOptions::default()
-        };
-        let files = |member, home: &_| match member {
-            Member::Node(side) => svr_peers::dual_router_branch_files(side, home, timers, options),
-            Member::Witness => Vec::new(),
-        };
+        let router = RouterSpec::new(tandem).vrrp_interval_ms(100);
         set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
-        let mut branch =
-            Cluster::create_without_starting(PairNetwork::build()?, tandem, &home, files)?;
-        let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
+        let mut branch = svr_peers::dual_router_branch(&router, options).build(&home)?;
+        let mut hub = Hub::build(&branch.network, tandem, &home, options)?;
         let nft = Command::new(program_path("nft")?);
-        run_to_completion(
-            &branch.network().server,
-            "nft",
-            nft,
-            &[NAT_RULES],
-            directory,
-        )?;
+        run_to_completion(&branch.network.server, "nft", nft, &[NAT_RULES], directory)?;
         hub.start()?;
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
             self.wait_until("a router", || {
                 Ok(branch.ha_status(side)?.ready_to_be_active
-                    && path_status(&branch.show_client(side))? == wanted)
+                    && path_status(&branch.node(side).show_client())? == wanted)
             })?;
         }
         self.shape_to_100_mbit(&hub.server, "lan0")?;
         let all = DownloadRunner::start(
-            &branch.network().client,
+            &branch.network.client,
             (&hub.server, FILE_SERVER),
             count,
             self.clock,

@@ -10,11 +10,12 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Member;
-use crate::demo::testbed::{READY_TIMEOUT, Testbed};
 use crate::host::Host;
 use crate::process::Process;
+use crate::site::Site;
 use crate::topology::Side;
 use crate::topology::pair_witness::WITNESS_ADDRESS;
+use crate::wait;
 
 const PROMETHEUS_PATH: &str = "/usr/bin/prometheus";
 pub(super) const LISTEN_ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS_ADDRESS, 9090);
@@ -36,22 +37,14 @@ pub(super) fn check_installed() -> anyhow::Result<()> {
 
 impl Prometheus {
     /// Starts Prometheus with its files in `home`. It scrapes both nodes with the API key `key`.
-    pub(super) fn start(testbed: &Testbed, home: &Path, key: &str) -> anyhow::Result<Self> {
+    pub(super) fn start(site: &Site, home: &Path, key: &str) -> anyhow::Result<Self> {
         let certificate = |side: Side| {
-            let data = testbed
-                .cluster
-                .member_directory(Member::Node(side))
-                .join("data");
+            let data = site.member_dir(Member::Node(side)).join("data");
             data.join(format!("api-{}.crt", side.switched_ha_address()))
         };
-        let deadline = testbed.clock.now() + READY_TIMEOUT;
-        while !Side::BOTH.iter().all(|side| certificate(*side).exists()) {
-            ensure!(
-                testbed.clock.now() < deadline,
-                "the nodes do not serve their API"
-            );
-            std::thread::sleep(QUERY_TIMEOUT / 50);
-        }
+        wait::until_true("the nodes to serve their API", || {
+            Ok(Side::BOTH.iter().all(|side| certificate(*side).exists()))
+        })?;
         let job = |side: Side| {
             json!({
                 "job_name": side.name(), "scheme": "https", "authorization": { "credentials": key },
@@ -69,7 +62,7 @@ impl Prometheus {
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
             .arg(format!("--web.listen-address={LISTEN_ADDRESS}"));
         let process = Process::start(
-            prometheus_host(testbed),
+            prometheus_host(site),
             "prometheus",
             command,
             &home.join("log"),
@@ -78,8 +71,8 @@ impl Prometheus {
     }
 
     /// The value of `query` for each node.
-    pub(super) fn query(testbed: &Testbed, query: &str) -> anyhow::Result<[f64; 2]> {
-        let mut stream = prometheus_host(testbed).run(|| TcpStream::connect(LISTEN_ADDRESS))??;
+    pub(super) fn query(site: &Site, query: &str) -> anyhow::Result<[f64; 2]> {
+        let mut stream = prometheus_host(site).run(|| TcpStream::connect(LISTEN_ADDRESS))??;
         stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
         let query = format!("sum by (job) ({query})");
         let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
@@ -105,6 +98,6 @@ impl Prometheus {
     }
 }
 
-fn prometheus_host(testbed: &Testbed) -> &Host {
-    &testbed.cluster.network().witness
+fn prometheus_host(site: &Site) -> &Host {
+    &site.network.witness
 }

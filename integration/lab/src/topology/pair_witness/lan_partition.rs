@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, UdpSocket};
 
 use super::{LAN_GATEWAY, PairNetwork, SERVER, Side, ip_prefix};
-use crate::host::{Host, HostError, NetChange};
-use crate::link::PortConfig;
+use crate::host::{Host, HostError};
+use crate::site::HostSpec;
 
 /// The address of the host on the half of a split LAN that does not have the client.
 pub const SPLIT_LAN_HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 200);
@@ -32,18 +32,10 @@ impl PairNetwork {
     }
 
     fn create_split_lan_host(&self) -> Result<Host, HostError> {
-        let host = Host::new("beyond")?;
-        self.switch.add_bridge(SPLIT_BRIDGE)?;
-        self.switch
-            .connect(&host, PortConfig::new(SPLIT_BRIDGE, "lan0"))?;
-        let gateway = NetChange::Route {
-            to: ip_prefix(SERVER, 24).trunc(),
-            via: LAN_GATEWAY.into(),
-        };
-        host.apply(&[
-            NetChange::Address("lan0", ip_prefix(SPLIT_LAN_HOST, 24)),
-            gateway,
-        ])?;
-        Ok(host)
+        HostSpec::new("beyond")
+            .port(SPLIT_BRIDGE, "lan0")
+            .address(ip_prefix(SPLIT_LAN_HOST, 24))
+            .route(ip_prefix(SERVER, 24), LAN_GATEWAY)
+            .build_on(&self.switch)
     }
 }

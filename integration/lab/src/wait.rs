@@ -47,7 +47,7 @@ pub fn check_repeatedly_for(span: Duration, mut holds: impl FnMut() -> Result<()
 }
 
 /// Sleeps for a tenth of the time since `started`, so that a short wait ends promptly and a long one uses little CPU.
-fn sleep_between_polls(started: Duration) {
+pub(crate) fn sleep_between_polls(started: Duration) {
     std::thread::sleep(
         (monotonic_now().saturating_sub(started) / 10)
             .clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1),
