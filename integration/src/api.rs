@@ -1,16 +1,14 @@
 //! A pair that serves the API over HTTPS on the HA network, where the witness's host is its client.
 
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 use anyhow::Result;
 use lab::cluster::Member;
-use lab::host::NetChange;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{WITNESS_ADDRESS, ip_prefix};
+use lab::topology::pair_witness::WITNESS_ADDRESS;
 use lab::topology::{QuorumMode, Side};
 
-use crate::pair::{Pair, PairOptions};
+use crate::pair::{Pair, router_running};
 use crate::wait;
 
 /// The HTTPS port of the API on both nodes.
@@ -52,24 +50,15 @@ pub fn start_api_pair_in_quorum_mode(
     let all = all
         .map(|it| format!("router pair {it}"))
         .chain(lines.iter().cloned());
-    let more: String = all
-        .flat_map(|line| ["config authority ".to_owned(), line, "\n".to_owned()])
-        .collect();
-    let edit =
-        |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
-    let (pair, _) = Pair::start_all(
-        sandbox,
-        program,
-        PairOptions {
-            quorum_mode,
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
-    let others: Vec<_> = (64..128)
-        .map(|host| NetChange::Address("ha0", ip_prefix(Ipv4Addr::new(198, 18, 0, host), 24)))
-        .collect();
-    pair.network.witness.apply(&others)?;
+    let router = router_running(program)
+        .quorum(quorum_mode)
+        .settings(&all.collect::<Vec<_>>().join("\n"));
+    let (pair, _) = Pair::launch(sandbox, router)?;
+    for host in 64..128 {
+        pair.network
+            .witness
+            .add_address("ha0", format!("198.18.0.{host}/24"))?;
+    }
     wait::until_true("the nodes' certificates", || {
         Ok(quorum_mode
             .deployed_nodes()

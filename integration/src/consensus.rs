@@ -97,6 +97,13 @@ impl Pair {
         ClusterStatus::from_json(&self.show(side, "cluster")?)
     }
 
+    /// Runs `tandem LINE` on a node, which must end with `exit` and print all of `words`.
+    pub fn expect_cli(&self, side: Side, line: &str, exit: i32, words: &[&str]) -> Result<()> {
+        let printed = self.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
+        println!("$ tandem {line}\n{}", printed.text);
+        printed.expect_exit(exit, words)
+    }
+
     /// Commits `text` with `configure commit`, based on that node's newest revision.
     pub fn commit(&self, side: Side, text: &str) -> Result<CliOutput> {
         self.commit_with_cli_options(side, text, &[])
@@ -172,6 +179,31 @@ impl Pair {
             let messages: Vec<_> = alarms.map(|it| string_field(it, "message")).collect();
             Ok(Some(messages).filter(|messages| !messages.is_empty()))
         })
+    }
+
+    /// Waits until `show ha` on both nodes reports the verdict "protected".
+    pub fn wait_until_protected(&self) -> Result<()> {
+        Side::BOTH
+            .into_iter()
+            .try_for_each(|side| self.wait_for_ha_verdict(side, "protected").map(drop))
+    }
+
+    /// Waits until the JSON of a node's reply to `show VIEW` contains `text`.
+    pub fn wait_for_show_text(&self, side: Side, view: &str, text: &str) -> Result<()> {
+        wait::until_true(text, || {
+            let reply = self.show(side, view)?.to_string();
+            ensure!(reply.contains(text), "{reply}");
+            Ok(true)
+        })
+    }
+
+    /// The entry of the uplink `name` in a node's `show uplinks`.
+    pub fn uplink(&self, side: Side, name: &str) -> Result<Value> {
+        let uplinks = self.show_nonempty_array(side, "uplinks", "uplinks")?;
+        let uplink = uplinks
+            .into_iter()
+            .find(|it| string_field(it, "name") == name);
+        uplink.with_context(|| format!("there is no uplink {name}"))
     }
 
     /// Waits until `show ha` on a node reports the verdict `expected`, and returns the reply.

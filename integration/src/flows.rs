@@ -3,11 +3,11 @@
 use anyhow::Result;
 use clap::Parser;
 use lab::sandbox::Sandbox;
-pub use lab::site::authority_config;
+
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::{Pair, PairOptions};
+use crate::{Pair, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, router_running};
 
 #[derive(Parser)]
 struct TraceCommandLine {
@@ -22,14 +22,6 @@ router pair nat-rule 1 egress-interface wan
 router pair nat-rule 1 port-mode random
 ";
 
-/// Returns the `text` of the member file `name`, with [`RANDOM_NAT_PORTS_CONFIG`] if the file is the configuration.
-pub fn with_random_nat_ports(name: &str, text: &str) -> String {
-    if name == "site.conf" {
-        return [text, &authority_config(RANDOM_NAT_PORTS_CONFIG)].concat();
-    }
-    text.to_owned()
-}
-
 impl Pair {
     /// Starts a pair with the additional configuration `lines` below `config authority`. Also returns the active side.
     pub fn start_with_settings(
@@ -37,18 +29,8 @@ impl Pair {
         program: &str,
         lines: &str,
     ) -> Result<(Self, Side)> {
-        let more = authority_config(lines);
-        let edit =
-            |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
-        Self::start_all(
-            sandbox,
-            program,
-            PairOptions {
-                vrrp_interval_ms: 250,
-                rewrite_generated_file: &edit,
-                ..PairOptions::default()
-            },
-        )
+        let router = router_running(program).vrrp_interval_ms(VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+        Self::launch(sandbox, router.settings(lines))
     }
 
     /// Runs `tandem trace … --json` against a node inside the test process, and returns the reply.

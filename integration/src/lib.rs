@@ -24,4 +24,7 @@ pub mod wall_clock;
 
 pub use disk::TestFileSystem;
 pub use lab::wait;
-pub use pair::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, router_running};
+pub use pair::{
+    Pair, PairOptions, STATIC_UPLINK_SETUP, VRRP_INTERVAL_MS, VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
+    router_running,
+};

@@ -1,6 +1,5 @@
 //! The site of an end-to-end test.
 
-use std::borrow::{Borrow, BorrowMut};
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -13,11 +12,15 @@ use serde_json::Value;
 
 /// The VRRP advertisement interval of most tests. The minimum is 10 ms, but a debug build that shares two cores can
 /// stall for longer than the resulting 30 ms failover timeout.
-const VRRP_INTERVAL_MS: u16 = 100;
+pub const VRRP_INTERVAL_MS: u16 = 100;
 
 /// The VRRP advertisement interval for routers without HA links. It is long because, without heartbeats, a stall of
 /// three intervals causes a failover.
 pub const VRRP_INTERVAL_WITHOUT_HA_LINK_MS: u16 = 250;
+
+/// The options of `tandem setup` for the lab's addresses, with the server as the gateway.
+pub const STATIC_UPLINK_SETUP: &str = "--lan lan0 --lan-address 192.0.2.1/24 \
+    --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
 
 /// The router from which every test starts: it runs `program`, advertises slowly, and answers `show` in this process.
 pub fn router_running(program: &str) -> RouterSpec {
@@ -75,14 +78,8 @@ impl DerefMut for Pair {
     }
 }
 
-impl Borrow<Site> for Pair {
-    fn borrow(&self) -> &Site {
-        self
-    }
-}
-
-impl BorrowMut<Site> for Pair {
-    fn borrow_mut(&mut self) -> &mut Site {
+impl AsMut<Site> for Pair {
+    fn as_mut(&mut self) -> &mut Site {
         self
     }
 }
@@ -94,8 +91,6 @@ pub struct PairOptions<'a> {
     pub vrrp_interval_ms: u16,
     /// Whether the cluster has a witness, and what the nodes do when they lose their quorum.
     pub quorum_mode: QuorumMode,
-    /// How interfaces are assigned to redundancy groups.
-    pub group_layout: lab::topology::RedundancyGroupLayout,
     /// A hook that receives the name and text of each generated file, and returns the text to write.
     pub rewrite_generated_file: &'a dyn Fn(&str, &str) -> String,
 }
@@ -105,7 +100,6 @@ impl Default for PairOptions<'_> {
         Self {
             vrrp_interval_ms: VRRP_INTERVAL_MS,
             quorum_mode: QuorumMode::Witness,
-            group_layout: lab::topology::RedundancyGroupLayout::SingleGroup,
             rewrite_generated_file: &|_, text| text.to_owned(),
         }
     }
@@ -118,9 +112,7 @@ impl Pair {
         program: &str,
         options: PairOptions<'_>,
     ) -> Result<Self> {
-        let router = router_running(program)
-            .vrrp_interval_ms(options.vrrp_interval_ms)
-            .groups(options.group_layout);
+        let router = router_running(program).vrrp_interval_ms(options.vrrp_interval_ms);
         let pair = Self::build(sandbox, router.quorum(options.quorum_mode))?;
         for member in pair.members() {
             let count = if *member == Member::Witness { 1 } else { 2 };

@@ -9,7 +9,7 @@ use lab::host::Host;
 use lab::topology::PairNetwork;
 use pnet_datalink::{Channel, DataLinkSender};
 
-use crate::wait::WAIT_TIMEOUT;
+use crate::wait::{self, WAIT_TIMEOUT};
 
 /// Binds a UDP socket on `host` to an ephemeral port of `address`, with the tests' wait timeout for reads.
 pub fn bind_udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
@@ -80,18 +80,26 @@ pub fn seeded_bytes(seed: u8, length: usize) -> Vec<u8> {
     std::iter::from_fn(next).take(length).collect()
 }
 
-/// Opens a TCP connection from the client to the server. Returns both ends and the client's address as the server sees
-/// it.
+/// Opens a TCP connection from `from` to `address` on `to`. Returns both ends and the source address as `to` sees it.
+pub fn connect_hosts(
+    from: &Host,
+    to: &Host,
+    address: IpAddr,
+) -> Result<(TcpStream, TcpStream, SocketAddr)> {
+    let listener = listen_tcp(to, address)?;
+    let client = connect_tcp(from, listener.local_addr()?)?;
+    let (server, source) = listener.accept()?;
+    server.set_read_timeout(Some(WAIT_TIMEOUT))?;
+    server.set_write_timeout(Some(WAIT_TIMEOUT))?;
+    Ok((client, server, source))
+}
+
+/// Runs [`connect_hosts`] from the client to the server.
 pub fn connect_client_to_server(
     network: &PairNetwork,
     server: IpAddr,
 ) -> Result<(TcpStream, TcpStream, SocketAddr)> {
-    let listener = listen_tcp(&network.server, server)?;
-    let client = connect_tcp(&network.client, listener.local_addr()?)?;
-    let (server, from) = listener.accept()?;
-    server.set_read_timeout(Some(WAIT_TIMEOUT))?;
-    server.set_write_timeout(Some(WAIT_TIMEOUT))?;
-    Ok((client, server, from))
+    connect_hosts(&network.client, &network.server, server)
 }
 
 /// Transfers 512 KiB in each direction at once, and verifies the data at both ends.
@@ -121,6 +129,46 @@ pub fn check_two_way_bulk_transfer(client: &mut TcpStream, server: &mut TcpStrea
         outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     }
     Ok(())
+}
+
+/// Both ends of a TCP connection.
+#[derive(Debug)]
+pub struct Connection {
+    /// The end that opened the connection.
+    pub client: TcpStream,
+    /// The end that accepted it.
+    pub server: TcpStream,
+}
+
+impl Connection {
+    /// Returns the connection after a first transfer.
+    pub fn checked(client: TcpStream, server: TcpStream) -> Result<Self> {
+        server.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        server.set_write_timeout(Some(WAIT_TIMEOUT))?;
+        let mut connection = Self { client, server };
+        connection.transfer("on a new connection")?;
+        Ok(connection)
+    }
+
+    /// Waits until `from` can connect to `to`, which leads to `listener`, and makes a first transfer.
+    pub fn open(from: &Host, to: SocketAddr, listener: &TcpListener) -> Result<Self> {
+        let client = wait::until(&format!("{} to reach {to}", from.name()), || {
+            connect_tcp(from, to).map(Some)
+        })?;
+        Self::checked(client, listener.accept()?.0)
+    }
+
+    /// Transfers verified data in both directions.
+    pub fn check(&mut self) -> Result<()> {
+        check_two_way_bulk_transfer(&mut self.client, &mut self.server)
+            .with_context(|| format!("{:?}", self.client))
+    }
+
+    /// Like [`Connection::check`]. `when` completes the error message.
+    pub fn transfer(&mut self, when: &str) -> Result<()> {
+        self.check()
+            .with_context(|| format!("the transfer {when} failed"))
+    }
 }
 
 /// Sends a datagram of `length` bytes in each direction and verifies both. Returns the client's address as the server

@@ -120,12 +120,9 @@ impl SvrSites {
 
     /// Opens a TCP connection from the client to the hub's server at `address`, and returns both ends.
     pub fn connect(&self, address: IpAddr) -> Result<(TcpStream, TcpStream)> {
-        let listener = sockets::listen_tcp(&self.hub.server, address)?;
-        let client = sockets::connect_tcp(&self.branch.network.client, listener.local_addr()?)?;
-        let (server, from) = listener.accept()?;
+        let (client, server, from) =
+            sockets::connect_hosts(&self.branch.network.client, &self.hub.server, address)?;
         ensure!(from == client.local_addr()?, "the server sees {from}");
-        server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
         Ok((client, server))
     }
 

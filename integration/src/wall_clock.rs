@@ -1,7 +1,7 @@
 //! Gives a member a wrong date with libfaketime. Its monotonic clock is unchanged.
 
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use lab::cluster::Member;
@@ -16,21 +16,26 @@ pub fn now_unix_s() -> i64 {
     (unix_nanos() / 1_000_000_000).cast_signed()
 }
 
+/// The path of libfaketime, for `LD_PRELOAD`.
+pub fn faketime_library() -> Result<PathBuf> {
+    let path = format!(
+        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
+        std::env::consts::ARCH
+    );
+    ensure!(
+        fs::exists(&path)?,
+        "a package is missing: install it with: sudo apt-get install libfaketime"
+    );
+    Ok(path.into())
+}
+
 impl Pair {
     /// Starts a member under libfaketime, with the wall-clock offset in the file `faketime` of its directory.
     pub fn start_with_fake_clock(&mut self, member: Member) -> Result<()> {
-        let library = format!(
-            "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-            std::env::consts::ARCH
-        );
-        ensure!(
-            Path::new(&library).exists(),
-            "a package is missing: install it with: sudo apt-get install libfaketime"
-        );
         let options = ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"];
         let mut command = self.cli_command(&[]);
         command
-            .env("LD_PRELOAD", library)
+            .env("LD_PRELOAD", faketime_library()?)
             .env(
                 "FAKETIME_TIMESTAMP_FILE",
                 self.member_dir(member).join("faketime"),
@@ -42,14 +47,14 @@ impl Pair {
     /// Starts a member with its wall clock `offset_s` seconds ahead. Kills its process first if one is running.
     pub fn start_with_clock_offset(&mut self, member: Member, offset_s: i64) -> Result<()> {
         self.instance_mut(member).kill_if_started()?;
-        self.write_clock_offset(member, offset_s)?;
+        self.set_clock_offset(member, offset_s)?;
         self.start_with_fake_clock(member)
     }
 
     /// Steps the fake clocks of running nodes to `offset_s`, and waits until they report that time.
     pub fn step_clocks(&self, sides: &[Side], offset_s: i64) -> Result<()> {
         for side in sides {
-            self.write_clock_offset(Member::Node(*side), offset_s)?;
+            self.set_clock_offset(Member::Node(*side), offset_s)?;
         }
         sides.iter().try_for_each(|side| {
             wait::until_true("the clock step", || {
@@ -59,7 +64,8 @@ impl Pair {
         })
     }
 
-    fn write_clock_offset(&self, member: Member, offset_s: i64) -> Result<()> {
+    /// Sets the error of a member's fake clock. A running member sees it within a second.
+    pub fn set_clock_offset(&self, member: Member, offset_s: i64) -> Result<()> {
         let draft = self.member_dir(member).join("faketime.next");
         fs::write(&draft, format!("{offset_s:+}\n"))?;
         Ok(fs::rename(&draft, draft.with_extension(""))?)

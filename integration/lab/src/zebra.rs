@@ -9,6 +9,7 @@ use nix::net::if_::if_nametoindex;
 use wire::fpm::{self, Hop, Message, RouteNextHops, RouteProtocol};
 
 use crate::netns::NetNs;
+use crate::site::RouterSpec;
 use crate::topology::pair_witness::SERVER;
 
 /// The name of the node's thread that runs in the FRR network namespace.
@@ -16,21 +17,17 @@ const FRR_NAMESPACE_THREAD_NAME: &str = "frr-namespace";
 /// The name of the lab's WAN interface in the FRR namespace.
 const WAN_DEVICE_IN_FRR_NAMESPACE: &str = "g2";
 
-/// Adapts the member's configuration file `name` with contents `text`, so that the node has BGP configured but cannot
-/// find FRR.
-pub fn config_without_frr(name: &str, text: &str) -> String {
-    if name == "node.toml" {
-        return format!("frr-directory = \"nowhere\"\n{text}");
-    }
-    let lines = [
-        "router-id 203.0.113.1".to_owned(),
-        "routing-protocol bgp local-as 64500".to_owned(),
-        "routing-protocol bgp graceful-restart mode enabled".to_owned(),
-        format!("routing-protocol bgp neighbor {SERVER} neighbor-as 64510"),
-    ];
-    let lines =
-        lines.map(|line| format!("config authority router pair routing default-instance {line}\n"));
-    text.to_owned() + &lines.concat()
+/// Gives `router` a BGP neighbour but no FRR, so that only a [`MockZebra`] supplies its routes.
+pub fn without_frr(router: RouterSpec) -> RouterSpec {
+    let path = "router pair routing default-instance";
+    router
+        .node_keys("frr-directory = \"nowhere\"")
+        .settings(&format!(
+            "{path} router-id 203.0.113.1\n\
+         {path} routing-protocol bgp local-as 64500\n\
+         {path} routing-protocol bgp graceful-restart mode enabled\n\
+         {path} routing-protocol bgp neighbor {SERVER} neighbor-as 64510"
+        ))
 }
 
 /// An FPM message for a BGP route to `prefix` via `gateway` on the interface with the index `ifindex`.

@@ -10,8 +10,9 @@ use anyhow::{Context, ensure};
 use ipnet::IpNet;
 use lab::harness::{self, Case, case};
 use lab::host::{Host, NetChange};
-use lab::link::{DirectLink, LinkFault, PortConfig, Switch, SwitchPort};
+use lab::link::{DirectLink, LinkFault, Switch, SwitchPort};
 use lab::sandbox::{self, EnterOutcome, Sandbox};
+use lab::site::HostSpec;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::{EchoServer, Ping, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
@@ -73,19 +74,15 @@ struct TestNetwork {
 
 fn build_test_network() -> anyhow::Result<TestNetwork> {
     let switch = Switch::new("switch")?;
-    switch.add_bridge("lan")?;
-    let (client, server) = (Host::new("client")?, Host::new("server")?);
-    switch.connect(&client, PortConfig::new("lan", "lan0"))?;
-    let server_port = switch.connect(&server, PortConfig::new("lan", "lan0"))?;
-    for (host, last) in [(&client, 100), (&server, 10)] {
-        let v4 = IpNet::new(Ipv4Addr::new(192, 0, 2, last).into(), 24)?;
-        let v6 = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into());
-        let v6 = IpNet::new(if last == 10 { SERVER_V6 } else { v6 }.into(), 64)?;
-        host.apply(&[
-            NetChange::Address("lan0", v4),
-            NetChange::Address("lan0", v6),
-        ])?;
-    }
+    let on_lan = |name| HostSpec::new(name).port("lan", "lan0");
+    let client = on_lan("client")
+        .addresses(["192.0.2.100/24", "2001:db8:1::64/64"])
+        .build_on(&switch)?;
+    let server = on_lan("server")
+        .address("192.0.2.10/24")
+        .address(format!("{SERVER_V6}/64"))
+        .build_on(&switch)?;
+    let server_port = switch.port(&server, "lan0")?;
     Ok(TestNetwork {
         switch,
         client,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(ha_actors_of_a_settled_pair_do_not_poll)];
 
@@ -33,7 +33,7 @@ const MAX_ACTOR_EVENTS_PER_SECOND: [(&str, u64); 12] = [
 const SAMPLE_WINDOW: Duration = Duration::from_secs(4);
 
 fn ha_actors_of_a_settled_pair_do_not_poll(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     for side in [active.other(), active] {
         wait::until("a period without polling", || {
             let before = event_counts(&pair, side)?;

@@ -10,17 +10,17 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, reply, sockets, wait};
+use integration::{Pair, STATIC_UPLINK_SETUP, reply, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::NetChange;
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, HostSpec};
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use serde_json::Value;
 
 use self::servers::MockServers;
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_block_list_survives_bad_downloads_takeover_and_restart),
@@ -97,8 +97,7 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
 
     // The standby takes over without a quorum, and goes on downloading.
     pair.kill(Member::Witness)?;
-    pair.kill(Member::Node(active))?;
-    pair.wait_until_active(standby)?;
+    pair.fail_over(active, Fault::Kill)?;
     expect_blocked(&pair, &all)?;
     servers.set_block_list_body(&format!("{SECOND_BLOCK_LIST_ADDRESS}\n"));
     let rest_is_blocked = || expect_blocked(&pair, &rest).map(Some);
@@ -122,10 +121,7 @@ fn a_missing_list_blocks_new_flows_and_a_renamed_one_stays_in_force(
 ) -> Result<()> {
     let mut pair = pair_configured_by_tandem_setup(sandbox)?;
     let servers = MockServers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let (mut client, mut server, _) =
         sockets::connect_client_to_server(&pair.network, SERVER.into())?;
     servers.set_block_list_http_response(HTTP_503_RESPONSE);
@@ -189,7 +185,7 @@ fn check_blocking_ends_open_session(pair: &Pair, servers: &MockServers) -> Resul
 }
 
 fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let servers = MockServers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
     let mut list = String::new();
     for number in 0..500_000 {
@@ -219,28 +215,19 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
 /// Prepares a pair with the configuration that `tandem setup` generates. The nodes' kernels have no route to the
 /// server.
 fn pair_configured_by_tandem_setup(sandbox: &Sandbox) -> Result<Pair> {
-    let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
-    let text = String::from_utf8(
-        Command::new(TANDEM_BINARY)
-            .args(words.split(' '))
-            .output()?
-            .stdout,
-    )?;
-    let edit = |name: &str, old: &str| if name == "site.conf" { &text } else { old }.to_owned();
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let addresses = [
         FIRST_BLOCK_LIST_ADDRESS,
         SECOND_BLOCK_LIST_ADDRESS,
         BLOCKED_NAME_OLD_ADDRESS,
         BLOCKED_NAME_NEW_ADDRESS,
-    ]
-    .map(|it| NetChange::Address("wan0", ip_prefix(it, 24)));
-    pair.network.server.apply(&addresses)?;
-    Ok(pair)
+    ];
+    let server = HostSpec::new("server")
+        .device("wan0")
+        .addresses(addresses.map(|it| ip_prefix(it, 24)));
+    Pair::build(
+        sandbox,
+        router().setup(STATIC_UPLINK_SETUP).site().host(server),
+    )
 }
 
 fn start_with_ca_file(pair: &mut Pair, member: Member, ca_file: &Path) -> Result<()> {

@@ -5,18 +5,19 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{connect_tcp, connect_udp, frame_sender};
-use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
+use integration::{Pair, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::support::TrafficLoad;
+use crate::router;
+use crate::support::{TrafficLoad, under_load};
 
 pub(crate) const CASES: &[Case] = &[
     case!(configured_shared_mac_moves_with_the_active_role),
@@ -33,7 +34,7 @@ const GATEWAY_MAC: [u8; 6] = [0, 0, 0x5e, 0, 1, 10];
 const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
 
 fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result<()> {
-    let edit = |_: &str, text: &str| {
+    let edit = |text: &str| {
         ["lan", "wan"]
             .iter()
             .zip(1..)
@@ -43,11 +44,7 @@ fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result
                 text.replace(&device, &mac)
             })
     };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let (mut pair, first) = Pair::launch(sandbox, router().edit_config(edit))?;
     switch_over_twice_then_fail(&mut pair, first)?;
     let mac = gateway_mac(&pair)?;
     ensure!(mac == "02:00:5e:10:00:01", "{mac}");
@@ -55,31 +52,29 @@ fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result
 }
 
 fn with_physical_macs_hosts_learn_the_new_active_nodes_mac(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
-    pair.wait_for_replication(load.session_count())?;
-
-    // Change the setting under traffic, as an operator would on finding that the hypervisor requires it.
-    let text = pair.running_config(first)?;
-    let physical = text.replace("vrid ", "use-physical-address true\nvrid ");
-    pair.commit(first, &physical)?.expect_success("")?;
-    wait::until_true("the standby to run it", || {
-        Ok(pair
-            .running_config(first.other())?
-            .contains("use-physical-address"))
-    })?;
-    load.wait_until_flowing()?;
-    load.stop_and_verify()?;
-    switch_over_twice_then_fail(&mut pair, first)?;
-    let (mac, own) = (
-        gateway_mac(&pair)?,
-        pair.show(first.other(), "interfaces")?.to_string(),
-    );
-    ensure!(
-        !mac.starts_with("00:00:5e") && own.contains(&mac),
-        "{mac} in {own}"
-    );
-    Ok(())
+    under_load(router(), LOAD_CONNECTIONS).run(sandbox, |pair, first, load| {
+        // Change the setting under traffic, as an operator would on finding that the hypervisor requires it.
+        let text = pair.running_config(first)?;
+        let physical = text.replace("vrid ", "use-physical-address true\nvrid ");
+        pair.commit(first, &physical)?.expect_success("")?;
+        wait::until_true("the standby to run it", || {
+            Ok(pair
+                .running_config(first.other())?
+                .contains("use-physical-address"))
+        })?;
+        load.wait_until_flowing()?;
+        load.stop_and_verify()?;
+        switch_over_twice_then_fail(pair, first)?;
+        let (mac, own) = (
+            gateway_mac(pair)?,
+            pair.show(first.other(), "interfaces")?.to_string(),
+        );
+        ensure!(
+            !mac.starts_with("00:00:5e") && own.contains(&mac),
+            "{mac} in {own}"
+        );
+        Ok(())
+    })
 }
 
 /// The gateway's MAC address in the client's ARP table.
@@ -100,7 +95,7 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
     /// The number of gratuitous ARPs that proves an address defense. Startup sends fewer: three rounds for six
     /// addresses, then none for a minute.
     const MIN_GARPS_AFTER_ADDRESS_CONFLICT: u64 = 30;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let announced = || -> Result<u64> {
         let shown = pair.show(active, "vrrp")?;
@@ -134,11 +129,8 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
 /// Checks that the announcements of a peer that was active during a partition stop counting as a conflict once its
 /// heartbeats return, although the winner never received a heartbeat of it as Active.
 fn former_active_peer_is_not_reported_as_an_address_conflict(sandbox: &Sandbox) -> Result<()> {
-    let options = PairOptions {
-        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-        ..PairOptions::default()
-    };
-    let (pair, loser) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let spec = router().vrrp_interval_ms(VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+    let (pair, loser) = Pair::launch(sandbox, spec)?;
     let winner = loser.other();
     pair.partition(loser, &[Lan, Wan])?;
     pair.wait_until_active(winner)?;
@@ -160,9 +152,7 @@ fn former_active_peer_is_not_reported_as_an_address_conflict(sandbox: &Sandbox) 
     })?;
 
     pair.network.restore_ha_links(loser)?;
-    for side in Side::BOTH {
-        pair.wait_for_ha_verdict(side, "protected")?;
-    }
+    pair.wait_until_protected()?;
     Ok(())
 }
 
@@ -170,11 +160,8 @@ fn former_active_peer_is_not_reported_as_an_address_conflict(sandbox: &Sandbox) 
 fn own_announcement_through_the_peers_link_is_not_an_address_conflict(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let options = PairOptions {
-        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let spec = router().vrrp_interval_ms(VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let (network, standby) = (&pair.network, active.other());
     let lan_port = &network.node(active).lan;
@@ -187,9 +174,7 @@ fn own_announcement_through_the_peers_link_is_not_an_address_conflict(
             "node {}: interface {name} ({name}0) has a carrier",
             side.name()
         );
-        wait::until_true(&found, || {
-            Ok(pair.show(active, "ha")?.to_string().contains(&found))
-        })?;
+        pair.wait_for_show_text(active, "ha", &found)?;
     }
     load.wait_until_flowing()?;
 
@@ -230,7 +215,7 @@ fn without_accept_mode_virtual_address_forwards_but_does_not_reply(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const DISCARD_PORT: u16 = 9;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let client = &pair.network.client;
     let answers = |address: IpAddr| {
         let error = connect_tcp(client, (address, DISCARD_PORT).into()).err();
@@ -270,8 +255,6 @@ fn switch_over_twice_then_fail(pair: &mut Pair, first: Side) -> Result<()> {
         load.wait_until_flowing()?;
         pair.wait_until_ready()?;
     }
-    pair.power_off(first)?;
-    pair.wait_until_active(first.other())?;
-    load.wait_until_flowing()?;
+    pair.fail_under(&load, first, Fault::PowerCut)?;
     load.stop_and_verify()
 }

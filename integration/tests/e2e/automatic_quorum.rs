@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use integration::consensus::{ClusterStatus, ForcedQuorumRecord};
-use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
+use integration::{Pair, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::site::LanOrWan::{Lan, Wan};
 use lab::topology::files::PEER_SILENCE_TO_FORCE_QUORUM;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 use lab::topology::{QuorumMode, Side};
 use lab::traffic::unix_nanos;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -79,7 +80,7 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
     );
     ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_fully_redundant(&pair)?;
+    pair.wait_until_protected()?;
     pair.wait_for_replication(load.session_count())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
@@ -125,7 +126,7 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
     );
     ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_fully_redundant(&pair)?;
+    pair.wait_until_protected()?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -182,7 +183,7 @@ fn when_both_nodes_force_quorum_the_losers_config_is_saved_for_review(
 
     let drop = ["request", "cluster", "drop-candidate", &name];
     pair.run_cli(first, &drop)?.expect_success("is deleted")?;
-    wait_until_fully_redundant(&pair)?;
+    pair.wait_until_protected()?;
     ensure!(
         pair.wait_for_normal_quorum_on_both()?
             .saved_candidate_configs
@@ -272,19 +273,17 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
     pair.commit(active, &text)?
         .expect_success("Configuration 2 is committed")?;
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_fully_redundant(&pair)?;
+    pair.wait_until_protected()?;
     load.stop_and_verify()
 }
 
 /// Checks that no quorum is forced when the HA links are cut but the peer is reachable on IPv6-only VRRP interfaces.
 fn no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only(sandbox: &Sandbox) -> Result<()> {
-    let files = PairOptions {
-        quorum_mode: QuorumMode::ForceQuorum,
-        rewrite_generated_file: &|_, text| without_ipv4(text),
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    wait_until_fully_redundant(&pair)?;
+    let spec = router()
+        .quorum(QuorumMode::ForceQuorum)
+        .edit_config(without_ipv4);
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
+    pair.wait_until_protected()?;
     pair.network.cut_ha_links(active)?;
     for side in Side::BOTH {
         pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
@@ -299,24 +298,13 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only(sandbox: &Sand
 /// Checks that the policy forces no quorum on an isolated node if the cluster has a witness, with which the peer still
 /// commits.
 fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandbox) -> Result<()> {
-    let policy = |name: &str, text: &str| match name {
-        "node.toml" if !text.contains("node = \"witness\"") => {
-            let tie_breakers = format!("anchors = [\"{CLIENT}\", \"{SERVER}\"]");
-            format!(
-                "{text}\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"2s\"\n{tie_breakers}\n"
-            )
-        }
-        _ => text.to_owned(),
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &policy,
-        ..PairOptions::default()
-    };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let policy = format!(
+        "[ha]\nwithout-quorum = \"survive\"\nhold-time = \"2s\"\nanchors = [\"{CLIENT}\", \"{SERVER}\"]\n"
+    );
+    let (mut pair, first) = Pair::launch(sandbox, router().node_sections(&policy))?;
     let second = first.other();
     pair.partition(first, &[Wan])?;
-    let lan = &pair.network.node(second).lan;
-    pair.network.cut(second, lan, LinkFault::SilentDrop)?;
+    pair.cut_link(second, LanOrWan::Lan, LinkFault::SilentDrop)?;
 
     let text = pair.config_with_tenant("with-the-witness")?;
     wait::until("the other node to agree with the witness", || {
@@ -335,7 +323,7 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
         &["the witness (witness) does not answer either", "--force"],
     )?;
 
-    pair.network.restore(second, lan)?;
+    pair.restore_link(second, LanOrWan::Lan)?;
     pair.heal_partition(first, &[Wan])?;
     pair.wait_until_ready()?;
     let together = pair.wait_for_normal_quorum_on_both()?;
@@ -368,25 +356,16 @@ fn without_ipv4(text: &str) -> String {
 
 /// Starts a pair whose nodes may force a quorum automatically. Also returns the active side.
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    start_pair_with_interval(sandbox, PairOptions::default().vrrp_interval_ms)
+    start_pair_with_interval(sandbox, integration::VRRP_INTERVAL_MS)
 }
 
 fn start_pair_with_interval(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<(Pair, Side)> {
-    let files = PairOptions {
-        quorum_mode: QuorumMode::ForceQuorum,
-        vrrp_interval_ms,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    wait_until_fully_redundant(&pair)?;
+    let spec = router()
+        .quorum(QuorumMode::ForceQuorum)
+        .vrrp_interval_ms(vrrp_interval_ms);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
+    pair.wait_until_protected()?;
     Ok((pair, active))
-}
-
-fn wait_until_fully_redundant(pair: &Pair) -> Result<()> {
-    for side in Side::BOTH {
-        pair.wait_for_ha_verdict(side, "protected")?;
-    }
-    Ok(())
 }
 
 /// Waits until a node has forced a quorum and its new cluster generation is settled.

@@ -16,7 +16,7 @@ use lab::topology::pair_witness::WITNESS_ADDRESS;
 use serde_json::Value;
 use types::ClusterVersion;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::{API_USER_SETTINGS, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
@@ -24,7 +24,7 @@ pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)]
 const CERTIFICATE_FILE: &str = "identity/member.pem";
 
 fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap(sandbox, router())?;
     pair.join_second_node()?;
     add_witness(&mut pair)?;
     pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;

@@ -6,8 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use aya::Pod;
 use aya::maps::{HashMap, Map, MapData, MapInfo};
-use integration::flows::authority_config;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::load::ECHO_PORT;
@@ -42,16 +41,9 @@ const EXPIRY_TIMEOUT: Duration = Duration::from_mins(6);
 
 fn expired_sessions_leave_nothing_behind(sandbox: &Sandbox) -> Result<()> {
     let (minutes, sessions_per_second) = quiet_machine::choose((30, 50_000), (4, 1_000));
-    let settings = authority_config(UDP_TIMEOUT_CONFIG);
-    let options = PairOptions {
-        // A false takeover would restart the timeouts of all sessions.
-        vrrp_interval_ms: 200,
-        rewrite_generated_file: &|name, text| {
-            [text, if name == "site.conf" { &settings } else { "" }].concat()
-        },
-        ..PairOptions::default()
-    };
-    let (mut pair, _) = Pair::start_all(sandbox, &quiet_machine::program(), options)?;
+    // A false takeover would restart the timeouts of all sessions.
+    let spec = quiet_machine::router().vrrp_interval_ms(200);
+    let (mut pair, _) = Pair::launch(sandbox, spec.settings(UDP_TIMEOUT_CONFIG))?;
     let _server = EchoServer::start(&pair.network.server, ECHO_PORT)?;
     let flows = sessions_per_second * CYCLE_SECONDS;
     let sockets = pair.network.client.run(|| {

@@ -20,8 +20,6 @@ use lab::topology::pair_witness::SERVER;
 use parking_lot::Mutex;
 use raft_state::Checksum;
 
-use crate::quiet_machine;
-
 /// A commit reply gives the latest revision, but the history also needs reads.
 const COMMITS_PER_READ: u64 = 3;
 const UNREACHABLE_NODE_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -259,15 +257,7 @@ impl Client {
 }
 
 pub(crate) fn command_client(pair: &Pair, side: Side) -> CommandClient {
-    CommandClient::new(quiet_machine::program().as_ref(), &pair.api_socket(side))
-}
-
-/// Returns the `text` of the member file `name`, with the election timeout if the file is `node.toml`.
-pub(crate) fn with_election_timeout(timeout: Duration, name: &str, text: &str) -> String {
-    match name {
-        "node.toml" => format!("election-timeout-ms = {}\n{text}", timeout.as_millis()),
-        _ => text.to_owned(),
-    }
+    pair.node(side).command_client()
 }
 
 /// The time on the clock of the history.

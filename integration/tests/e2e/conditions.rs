@@ -6,20 +6,20 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::packages::find_program;
 use integration::reply::{array_field, string_field};
-use integration::{Pair, PairOptions, sockets, wait};
+use integration::sockets::connect_hosts;
+use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::{LinkFault, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
-use lab::site::SiteSpec;
+use lab::site::{Fault, LanOrWan, SiteSpec};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Side, dual_router};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime::Clock;
 
-use crate::TANDEM_BINARY;
 use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
@@ -92,22 +92,13 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
 
 fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
     let weight = "config authority router pair redundancy-group pair sessions-weight 50\n";
-    let edit = |name: &str, text: &str| match name {
-        "site.conf" => with_preemption(text) + weight,
-        _ => text.to_owned(),
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_config(with_preemption).more_config(weight);
+    let (mut pair, _) = Pair::launch(sandbox, spec)?;
     pair.wait_until_active(Side::A)?;
     pair.wait_for_ha_verdict(Side::A, "protected")?;
-    pair.kill(Member::Node(Side::A))?;
-    pair.wait_until_active(Side::B)?;
-    let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
-    let mut client = sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
-    let mut server = listener.accept()?.0;
+    pair.fail_over(Side::A, Fault::Kill)?;
+    let (mut client, mut server, _) =
+        connect_hosts(&pair.network.client, &pair.network.server, SERVER.into())?;
 
     // Node A receives lower-priority advertisements, but no replicated sessions.
     pair.partition(Side::A, &[])?;
@@ -124,9 +115,8 @@ fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
 /// Checks that losing a tracked uplink causes a failover, and that flapping is damped. Only node a has the uplink,
 /// which is outside the redundancy group.
 fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, first) = Pair::launch(sandbox, router())?;
     let network = &pair.network;
-    network.switch.add_bridge("uplink")?;
     let host = &network.node(Side::A).host;
     let uplink = network
         .switch
@@ -163,11 +153,10 @@ fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox)
     pair.wait_until_active(Side::A)?;
 
     // The role may revert three times per hour, and has already done so once or twice.
-    let lan = pair.network.node(Side::A).lan.clone();
     for _ in 0..3 {
-        pair.network.cut(Side::A, &lan, LinkFault::CarrierLoss)?;
+        pair.cut_link(Side::A, LanOrWan::Lan, LinkFault::CarrierLoss)?;
         pair.wait_until_active(Side::B)?;
-        pair.network.restore(Side::A, &lan)?;
+        pair.restore_link(Side::A, LanOrWan::Lan)?;
         wait::until_true("the role to go back, or to be held", || {
             let groups = pair.show(Side::B, "redundancy-groups")?.to_string();
             Ok(groups.contains("3 times within an hour") || pair.ha_status(Side::A)?.is_active())

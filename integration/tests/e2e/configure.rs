@@ -3,14 +3,14 @@
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(commit_applies_on_both_nodes_and_persists_across_restarts).mark_as_slow(),
@@ -30,11 +30,11 @@ const EXIT_STALE_BASE_REVISION: i32 = 6;
 const EXIT_OUTCOME_UNKNOWN: i32 = 7;
 
 fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let standby = active.other();
     let first = pair.show(standby, "config")?;
     ensure!(required_u64_field(&first, "revision")? == 1, "{first}");
-    let text = config_with_tenant(&pair, "guests")?;
+    let text = pair.config_with_tenant("guests")?;
 
     let output = run_commit(&pair, standby, &text, &["--base", "1", "--json"])?;
     ensure!(output.status.success(), "{output:?}");
@@ -56,7 +56,7 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
 
     // Make the log long enough that replaying it takes time.
     for number in 0..COMMITS_BEFORE_RESTART {
-        let text = config_with_tenant(&pair, &format!("guests-{number}"))?;
+        let text = pair.config_with_tenant(&format!("guests-{number}"))?;
         let output = run_commit(&pair, active, &text, &[])?;
         ensure!(output.status.success(), "{output:?}");
     }
@@ -98,15 +98,15 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
 }
 
 fn commit_of_stale_invalid_or_another_routers_config_is_refused(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let text = config_with_tenant(&pair, "one")?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
+    let text = pair.config_with_tenant("one")?;
     ensure!(
         run_commit(&pair, active, &text, &["--base", "1"])?
             .status
             .success()
     );
 
-    let late = config_with_tenant(&pair, "two")?;
+    let late = pair.config_with_tenant("two")?;
     let output =
         commit_until_outcome_known(&pair, active.other(), &late, &["--base", "1", "--json"])?;
     ensure!(
@@ -145,8 +145,8 @@ fn commit_of_stale_invalid_or_another_routers_config_is_refused(sandbox: &Sandbo
 fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let text = config_with_tenant(&pair, "lonely")?;
+    let (mut pair, _) = Pair::launch(sandbox, router())?;
+    let text = pair.config_with_tenant("lonely")?;
     let leader = control_leader(&pair, Side::A)?.context("there is a leader")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader))?;
@@ -167,7 +167,7 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     // A leader that has just lost its quorum accepts the commit, but cannot report its outcome.
     let leader = self::control_leader(&pair, other)?.context("there is a leader again")?;
     // The leader of a quiet group holds no lease, and would refuse the commit.
-    pair.commit(leader, &config_with_tenant(&pair, "first")?)?
+    pair.commit(leader, &pair.config_with_tenant("first")?)?
         .expect_success("is committed")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader.other()))?;
@@ -198,8 +198,8 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
 }
 
 fn show_ha_reports_maintenance_mode_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let text = config_with_tenant(&pair, "guests")?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
+    let text = pair.config_with_tenant("guests")?;
     let name = "            name  pair\n";
     let working = text.replacen(
         name,
@@ -221,15 +221,6 @@ fn show_ha_reports_maintenance_mode_on_both_nodes(sandbox: &Sandbox) -> Result<(
         }
     }
     Ok(())
-}
-
-fn config_with_tenant(pair: &Pair, name: &str) -> Result<String> {
-    let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
-    let text = std::fs::read_to_string(file)?;
-    let tenant = format!("        tenant  {name}\n            name  {name}\n        exit\n");
-    let place = text.find("        service").context("there are services")?;
-    let (before, after) = text.split_at(place);
-    Ok([before, &tenant, after].concat())
 }
 
 fn run_commit(pair: &Pair, side: Side, text: &str, options: &[&str]) -> Result<Output> {

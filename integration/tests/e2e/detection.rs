@@ -4,18 +4,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::{NetChange, UnknownUnicastPolicy};
 use lab::sandbox::Sandbox;
-use lab::topology::QuorumMode;
-use lab::topology::Side;
+use lab::site::RouterSpec;
+use lab::topology::{QuorumMode, Side};
 use nix::sys::signal::Signal;
 use types::{ClusterVersion, MacAddr};
 
-use crate::TANDEM_BINARY;
-use crate::support::TrafficLoad;
+use crate::router;
+use crate::support::under_load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(liveness_probes_detect_a_failed_node_before_the_vrrp_timeout),
@@ -32,19 +32,8 @@ pub(crate) const CASES: &[Case] = &[
 /// `TANDEM_CASE_MINUTES` too.
 const CPU_LOAD_SECONDS_ENV_VAR: &str = "TANDEM_LOAD_SECONDS";
 
-pub(crate) fn one_second_vrrp_options() -> PairOptions<'static> {
-    PairOptions {
-        vrrp_interval_ms: 1_000,
-        ..PairOptions::default()
-    }
-}
-
-fn start_pair_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, one_second_vrrp_options())?;
-    let load = TrafficLoad::start(&pair, 10)?;
-    pair.wait_for_replication(load.session_count())?;
-    wait_for_liveness_probes(&pair, active.other())?;
-    Ok((pair, active, load))
+pub(crate) fn one_second_vrrp_router() -> RouterSpec {
+    router().vrrp_interval_ms(1_000)
 }
 
 /// Waits until the standby's liveness probes of the active node work. `show ha explain` then predicts an outage shorter
@@ -69,50 +58,54 @@ pub(crate) fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
 }
 
 fn liveness_probes_detect_a_failed_node_before_the_vrrp_timeout(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
-    // A stalled process is not a failed node.
-    pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-    std::thread::sleep(Duration::from_millis(600));
-    pair.signal(Member::Node(active), Signal::SIGCONT)?;
-    pair.wait_until_ready()?;
-    expect_no_takeover(&pair, active.other())?;
+    under_load(one_second_vrrp_router(), 10).run(sandbox, |pair, active, load| {
+        wait_for_liveness_probes(pair, active.other())?;
+        // A stalled process is not a failed node.
+        pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+        std::thread::sleep(Duration::from_millis(600));
+        pair.signal(Member::Node(active), Signal::SIGCONT)?;
+        pair.wait_until_ready()?;
+        expect_no_takeover(pair, active.other())?;
 
-    // Without probes, the takeover would now need longer than any wait in this test.
-    let slow = [
-        "a device-interface lan",
-        "a device-interface wan",
-        "b device-interface lan",
-        "b device-interface wan",
-    ]
-    .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
-    pair.commit_settings(active, &slow.each_ref().map(String::as_str))?;
-    wait::until_true("the new interval", || {
-        let routers = pair.show_nonempty_array(active.other(), "vrrp", "virtual_routers")?;
-        Ok(routers
-            .iter()
-            .all(|it| integration::reply::u64_field(it, "interval_ms") == 40_000))
-    })?;
-    pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-    pair.network.cut_all_node_links(active)?;
-    let view = pair.wait_until_active(active.other())?;
-    load.wait_until_flowing()?;
-    println!("{:?}", view.failovers);
-    load.stop_and_verify()
+        // Without probes, the takeover would now need longer than any wait in this test.
+        let slow = [
+            "a device-interface lan",
+            "a device-interface wan",
+            "b device-interface lan",
+            "b device-interface wan",
+        ]
+        .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
+        pair.commit_settings(active, &slow.each_ref().map(String::as_str))?;
+        wait::until_true("the new interval", || {
+            let routers = pair.show_nonempty_array(active.other(), "vrrp", "virtual_routers")?;
+            Ok(routers
+                .iter()
+                .all(|it| integration::reply::u64_field(it, "interval_ms") == 40_000))
+        })?;
+        pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+        pair.network.cut_all_node_links(active)?;
+        let view = pair.wait_until_active(active.other())?;
+        load.wait_until_flowing()?;
+        println!("{:?}", view.failovers);
+        load.stop_and_verify()
+    })
 }
 
 fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
-    for side in Side::BOTH {
-        pair.network.cut_ha_links(side)?;
-        // Longer than `Active_Down_Interval`.
-        pair.expect_no_failover(active, Duration::from_secs(4))?;
-        pair.network.restore_ha_links(side)?;
-        pair.wait_until_ready()?;
-        wait_for_liveness_probes(&pair, active.other())?;
-    }
-    expect_no_takeover(&pair, active.other())?;
-    load.wait_until_flowing()?;
-    load.stop_and_verify()
+    under_load(one_second_vrrp_router(), 10).run(sandbox, |pair, active, load| {
+        wait_for_liveness_probes(pair, active.other())?;
+        for side in Side::BOTH {
+            pair.network.cut_ha_links(side)?;
+            // Longer than `Active_Down_Interval`.
+            pair.expect_no_failover(active, Duration::from_secs(4))?;
+            pair.network.restore_ha_links(side)?;
+            pair.wait_until_ready()?;
+            wait_for_liveness_probes(pair, active.other())?;
+        }
+        expect_no_takeover(pair, active.other())?;
+        load.wait_until_flowing()?;
+        load.stop_and_verify()
+    })
 }
 
 fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
@@ -121,27 +114,29 @@ fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
         .context(CPU_LOAD_SECONDS_ENV_VAR)?;
     let span = Duration::from_secs(seconds);
     let threads = 4 * std::thread::available_parallelism()?.get();
-    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
-    let (end, is_over) = (wait::monotonic_now() + span, AtomicBool::new(false));
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                while wait::monotonic_now() < end && !is_over.load(Ordering::Relaxed) {
-                    std::hint::spin_loop();
-                }
-            });
-        }
-        let result = pair.expect_no_failover(active, span);
-        is_over.store(true, Ordering::Relaxed);
-        result
-    })?;
-    expect_no_takeover(&pair, active.other())?;
-    load.wait_until_flowing()?;
-    load.stop_and_verify()
+    under_load(one_second_vrrp_router(), 10).run(sandbox, |pair, active, load| {
+        wait_for_liveness_probes(pair, active.other())?;
+        let (end, is_over) = (wait::monotonic_now() + span, AtomicBool::new(false));
+        std::thread::scope(|scope| {
+            for _ in 0..threads {
+                scope.spawn(|| {
+                    while wait::monotonic_now() < end && !is_over.load(Ordering::Relaxed) {
+                        std::hint::spin_loop();
+                    }
+                });
+            }
+            let result = pair.expect_no_failover(active, span);
+            is_over.store(true, Ordering::Relaxed);
+            result
+        })?;
+        expect_no_takeover(pair, active.other())?;
+        load.wait_until_flowing()?;
+        load.stop_and_verify()
+    })
 }
 
 fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, one_second_vrrp_options())?;
+    let (pair, active) = Pair::launch(sandbox, one_second_vrrp_router())?;
     // A bridge does not forward frames for its own address.
     for (mac, is_blocked) in [([0, 0, 0x5e, 0, 1, 10], true), ([2, 0, 0, 0, 9, 9], false)] {
         pair.network
@@ -163,64 +158,62 @@ fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn standby_forwards_frames_flooded_by_the_switch_if_configured(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
-    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
-    let standby = active.other();
-    for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
-        pair.commit_settings(
-            active,
-            &[&format!(
-                "router pair redundancy-group pair forward-flooded {setting}"
-            )],
-        )?;
-        pair.wait_for_same_config()?;
-        let (network, dropped) = (&pair.network, pair.drop_count(standby, "standby")?);
-        let ports = |side| {
-            [
-                ("lan", &network.node(side).lan),
-                ("wan", &network.node(side).wan),
-            ]
-        };
-        network
-            .switch
-            .host()
-            .apply(&ports(standby).map(|(bridge, port)| NetChange::JoinBridge {
-                device: port.name(),
-                bridge,
-                unknown_unicast: UnknownUnicastPolicy::Flood,
-            }))?;
-        // The stalled node's kernel answers on the HA links, which delays the takeover for three seconds.
-        pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-        network
-            .switch
-            .host()
-            .apply(&ports(active).map(|(_, port)| NetChange::LeaveBridge(port.name())))?;
-        if forwards {
-            load.wait_for_udp_reply()?;
-        } else {
-            wait::until_true("flooded frames to be dropped", || {
-                Ok(pair.drop_count(standby, "standby")? > dropped + 50)
-            })?;
+    under_load(one_second_vrrp_router(), 10).run(sandbox, |pair, active, load| {
+        wait_for_liveness_probes(pair, active.other())?;
+        pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
+        let standby = active.other();
+        for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
+            pair.commit_settings(
+                active,
+                &[&format!(
+                    "router pair redundancy-group pair forward-flooded {setting}"
+                )],
+            )?;
+            pair.wait_for_same_config()?;
+            let (network, dropped) = (&pair.network, pair.drop_count(standby, "standby")?);
+            let ports = |side| {
+                [
+                    ("lan", &network.node(side).lan),
+                    ("wan", &network.node(side).wan),
+                ]
+            };
+            network
+                .switch
+                .host()
+                .apply(&ports(standby).map(|(bridge, port)| NetChange::JoinBridge {
+                    device: port.name(),
+                    bridge,
+                    unknown_unicast: UnknownUnicastPolicy::Flood,
+                }))?;
+            // The stalled node's kernel answers on the HA links, which delays the takeover for three seconds.
+            pair.signal(Member::Node(active), Signal::SIGSTOP)?;
+            network
+                .switch
+                .host()
+                .apply(&ports(active).map(|(_, port)| NetChange::LeaveBridge(port.name())))?;
+            if forwards {
+                load.wait_for_udp_reply()?;
+            } else {
+                wait::until_true("flooded frames to be dropped", || {
+                    Ok(pair.drop_count(standby, "standby")? > dropped + 50)
+                })?;
+            }
+            for (_, port) in ports(active) {
+                network.restore(active, port)?;
+            }
+            pair.signal(Member::Node(active), Signal::SIGCONT)?;
+            pair.wait_until_ready()?;
+            expect_no_takeover(pair, standby)?;
+            load.wait_until_flowing()?;
         }
-        for (_, port) in ports(active) {
-            network.restore(active, port)?;
-        }
-        pair.signal(Member::Node(active), Signal::SIGCONT)?;
-        pair.wait_until_ready()?;
-        expect_no_takeover(&pair, standby)?;
-        load.wait_until_flowing()?;
-    }
-    load.stop_and_verify()
+        load.stop_and_verify()
+    })
 }
 
 fn startup_delay_raises_no_alarm_about_a_missing_active_node(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(
+    let (pair, active) = Pair::launch(
         sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            quorum_mode: QuorumMode::SingleNode,
-            ..one_second_vrrp_options()
-        },
+        one_second_vrrp_router().quorum(QuorumMode::SingleNode),
     )?;
     let events = pair.show(active, "events")?.to_string();
     let alarms = pair.show(active, "alarms")?.to_string();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::PortConfig;
@@ -14,8 +14,8 @@ use lab::traffic::Ping;
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::support::TrafficLoad;
+use crate::router;
+use crate::support::under_load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(recreated_device_is_attached_again),
@@ -30,47 +30,46 @@ const LOAD_CONNECTIONS: u32 = 20;
 /// Checks that a node uses a network device again after it is deleted and recreated, as network managers do with VLANs
 /// and bonds. Sockets bound to the old device receive nothing.
 fn recreated_device_is_attached_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
-    pair.wait_for_replication(load.session_count())?;
-    let track =
-        format!("config authority router pair redundancy-group pair track {SERVER} weight 10");
-    let text = format!("{}{track}\n", pair.running_config(first)?);
-    pair.commit(first, &text)?.expect_success("is committed")?;
-    wait_for_tracked_server(&pair, first, true)?;
+    under_load(router(), LOAD_CONNECTIONS).run(sandbox, |pair, first, load| {
+        let track =
+            format!("config authority router pair redundancy-group pair track {SERVER} weight 10");
+        let text = format!("{}{track}\n", pair.running_config(first)?);
+        pair.commit(first, &text)?.expect_success("is committed")?;
+        wait_for_tracked_server(pair, first, true)?;
 
-    pair.network
-        .node(first)
-        .host
-        .apply(&[NetChange::Delete("wan0")])?;
-    pair.wait_until_active(first.other())?;
-    wait_for_tracked_server(&pair, first, false)?;
-    load.wait_until_flowing()?;
-    wait::until_true("its node to say what it lacks", || {
-        Ok(wan_interface_json(&pair, first)?.contains("there is no network device 'wan0'"))
-    })?;
-
-    add_wan_device(&pair, first, "wan0")?;
-    wait_for_tracked_server(&pair, first, true)?;
-    pair.wait_until_ready()?;
-    switch_over_to(&pair, first)?;
-    load.wait_until_flowing()?;
-
-    // Recreate the device faster than the node polls its devices.
-    pair.network
-        .node(first)
-        .host
-        .apply(&[NetChange::Delete("wan0")])?;
-    add_wan_device(&pair, first, "wan0")?;
-    load.wait_until_flowing()?;
-    let active = pair.wait_until_ready()?;
-    if active != first {
-        wait_for_tracked_server(&pair, first, true)?;
-        switch_over_to(&pair, first)?;
+        pair.network
+            .node(first)
+            .host
+            .apply(&[NetChange::Delete("wan0")])?;
+        pair.wait_until_active(first.other())?;
+        wait_for_tracked_server(pair, first, false)?;
         load.wait_until_flowing()?;
-    }
-    pair.check_running()?;
-    load.stop_and_verify()
+        wait::until_true("its node to say what it lacks", || {
+            Ok(wan_interface_json(pair, first)?.contains("there is no network device 'wan0'"))
+        })?;
+
+        add_wan_device(pair, first, "wan0")?;
+        wait_for_tracked_server(pair, first, true)?;
+        pair.wait_until_ready()?;
+        switch_over_to(pair, first)?;
+        load.wait_until_flowing()?;
+
+        // Recreate the device faster than the node polls its devices.
+        pair.network
+            .node(first)
+            .host
+            .apply(&[NetChange::Delete("wan0")])?;
+        add_wan_device(pair, first, "wan0")?;
+        load.wait_until_flowing()?;
+        let active = pair.wait_until_ready()?;
+        if active != first {
+            wait_for_tracked_server(pair, first, true)?;
+            switch_over_to(pair, first)?;
+            load.wait_until_flowing()?;
+        }
+        pair.check_running()?;
+        load.stop_and_verify()
+    })
 }
 
 /// Waits until the tracked server is reported as reached with full priority, or as lost.
@@ -86,69 +85,67 @@ fn wait_for_tracked_server(pair: &Pair, side: Side, is_reached: bool) -> Result<
 }
 
 fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
-    pair.wait_for_replication(load.session_count())?;
-    add_wan_device(&pair, active, "wan1")?;
+    under_load(router(), LOAD_CONNECTIONS).run(sandbox, |pair, active, load| {
+        add_wan_device(pair, active, "wan1")?;
 
-    let answer = pair.commit(active, &config_with_wan_device_changed(&pair, active)?)?;
-    answer.expect_success("is committed")?;
-    ensure!(!answer.text.contains("restart"), "{}", answer.text);
+        let answer = pair.commit(active, &config_with_wan_device_changed(pair, active)?)?;
+        answer.expect_success("is committed")?;
+        ensure!(!answer.text.contains("restart"), "{}", answer.text);
 
-    wait::until_true("its frames to leave there", || {
-        let routers = pair.show(active, "vrrp")?.to_string();
-        Ok(routers.contains("wan1") && !routers.contains("wan0"))
-    })?;
-    load.wait_until_flowing()?;
-    // The old device is unused now.
-    pair.network
-        .node(active)
-        .host
-        .apply(&[NetChange::Delete("wan0")])?;
-    load.wait_until_flowing()?;
-    ensure!(
-        pair.wait_until_ready()? == active,
-        "the role stays where it was"
-    );
-    load.stop_and_verify()
+        wait::until_true("its frames to leave there", || {
+            let routers = pair.show(active, "vrrp")?.to_string();
+            Ok(routers.contains("wan1") && !routers.contains("wan0"))
+        })?;
+        load.wait_until_flowing()?;
+        // The old device is unused now.
+        pair.network
+            .node(active)
+            .host
+            .apply(&[NetChange::Delete("wan0")])?;
+        load.wait_until_flowing()?;
+        ensure!(
+            pair.wait_until_ready()? == active,
+            "the role stays where it was"
+        );
+        load.stop_and_verify()
+    })
 }
 
 /// Checks that a node that lacks a newly configured device keeps its old configuration until the device appears.
 /// `--validate-local` lets the peer commit it.
 fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
-    pair.wait_for_replication(load.session_count())?;
-    let text = config_with_wan_device_changed(&pair, active)?;
-    let objects = format!("node {} rejects the configuration", active.name());
-    pair.commit(active.other(), &text)?
-        .expect_exit(1, &[&objects, "wan1"])?;
-    pair.commit_with_cli_options(active.other(), &text, &["--validate-local"])?
-        .expect_success("is committed")?;
-    wait::until_true("the other node to run it", || {
-        Ok(pair.running_config(active.other())?.contains("wan1"))
-    })?;
-    load.wait_until_flowing()?;
-    ensure!(
-        !pair.running_config(active)?.contains("wan1"),
-        "it has no wan1"
-    );
+    under_load(router(), LOAD_CONNECTIONS).run(sandbox, |pair, active, load| {
+        let text = config_with_wan_device_changed(pair, active)?;
+        let objects = format!("node {} rejects the configuration", active.name());
+        pair.commit(active.other(), &text)?
+            .expect_exit(1, &[&objects, "wan1"])?;
+        pair.commit_with_cli_options(active.other(), &text, &["--validate-local"])?
+            .expect_success("is committed")?;
+        wait::until_true("the other node to run it", || {
+            Ok(pair.running_config(active.other())?.contains("wan1"))
+        })?;
+        load.wait_until_flowing()?;
+        ensure!(
+            !pair.running_config(active)?.contains("wan1"),
+            "it has no wan1"
+        );
 
-    add_wan_device(&pair, active, "wan1")?;
-    wait::until_true("it to run on the new device", || {
-        Ok(wan_interface_json(&pair, active)?.contains("wan1"))
-    })?;
-    load.wait_until_flowing()?;
-    ensure!(
-        pair.wait_until_ready()? == active,
-        "the role stays where it was"
-    );
-    load.stop_and_verify()
+        add_wan_device(pair, active, "wan1")?;
+        wait::until_true("it to run on the new device", || {
+            Ok(wan_interface_json(pair, active)?.contains("wan1"))
+        })?;
+        load.wait_until_flowing()?;
+        ensure!(
+            pair.wait_until_ready()? == active,
+            "the role stays where it was"
+        );
+        load.stop_and_verify()
+    })
 }
 
 fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
     const ADDED_ADDRESS: &str = "192.0.2.200";
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let text = pair.running_config(active)?;
     let more = format!("global-id  1\naddress  {ADDED_ADDRESS}\nprefix-length  24\nexit\n");
     let answer = pair.commit(active, &text.replace("global-id  1\n", &more))?;
@@ -181,14 +178,10 @@ fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let wait_for_report = |pair: &Pair, words: &str| {
-        wait::until_true(&format!("it to say: {words}"), || {
-            Ok(pair.show(active, "ha")?.to_string().contains(words))
-        })
-    };
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
+    let wait_for_report = |pair: &Pair, words: &str| pair.wait_for_show_text(active, "ha", words);
     let host = &pair.network.node(active).host;
-    host.apply(&[NetChange::Address("lo", ip_prefix(LAN_GATEWAY, 32))])?;
+    host.add_address("lo", ip_prefix(LAN_GATEWAY, 32))?;
     wait_for_report(
         &pair,
         &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),

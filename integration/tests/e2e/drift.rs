@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, memory, sockets, wait};
+use integration::{Pair, memory, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
@@ -17,7 +17,7 @@ use lab::topology::pair_witness::SERVER;
 use lab::traffic::EchoServer;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(session_changes_refused_by_a_full_replication_queue_are_sent_again),
@@ -105,7 +105,7 @@ fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result
 }
 
 fn standby_with_corrupted_session_state_restarts_and_resyncs(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     drop(corrupt_session_record(&pair, active.other())?);
     expect_restart_and_resync(pair, active.other())
 }
@@ -115,7 +115,7 @@ fn standby_with_corrupted_session_state_restarts_and_resyncs(sandbox: &Sandbox) 
 fn corrupted_session_state_is_detected_under_continuous_new_sessions(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let client = sockets::bind_udp(&pair.network.client, IpAddr::from([0; 4]))?;
     let wrong = pair.process_id(Member::Node(active.other()))?;
     let connection = corrupt_session_record(&pair, active.other())?;
@@ -137,7 +137,7 @@ fn corrupted_session_state_is_detected_under_continuous_new_sessions(
 fn active_node_with_corrupted_session_state_hands_over_and_restarts(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     drop(corrupt_session_record(&pair, active)?);
     expect_restart_and_resync(pair, active)
 }
@@ -196,20 +196,8 @@ fn has_restarted(process: u32) -> Result<bool> {
 /// Starts a pair whose active node has no quorum and more new sessions than its replication queue holds. The direct HA
 /// link stays up, so there is no failover.
 fn start_pair_with_replication_backlog(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
-    let edit = |name: &str, text: &str| {
-        if name == "node.toml" && !text.contains("node = \"witness\"") {
-            let key =
-                format!("insecure-lab = true\nreplication-queue = {REPLICATION_QUEUE_CAPACITY}\n");
-            text.replacen("insecure-lab = true\n", &key, 1)
-        } else {
-            text.to_owned()
-        }
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().node_keys(&format!("replication-queue = {REPLICATION_QUEUE_CAPACITY}"));
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
     let mut servers = Vec::new();
     for port in ECHO_PORTS {
         servers.push(EchoServer::start(&pair.network.server, port)?);

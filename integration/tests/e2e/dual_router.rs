@@ -10,7 +10,7 @@ use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
-use lab::site::SiteSpec;
+use lab::site::{Fault, SiteSpec};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Side, dual_router};
 use nix::sys::signal::Signal;
@@ -46,8 +46,7 @@ fn connection_after_failover(
         pair.ha_status(first.other())?.installed_session_count == 0,
         "something is shared"
     );
-    pair.power_off(first)?;
-    pair.wait_until_active(first.other())?;
+    pair.fail_over(first, Fault::PowerCut)?;
     Ok((pair, client, server))
 }
 
@@ -129,8 +128,7 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
 
     let clock = Clock::start();
     let started = clock.now();
-    pair.power_off(first)?;
-    pair.wait_until_active(second)?;
+    pair.fail_over(first, Fault::PowerCut)?;
     // Advertisements alone need five seconds at least.
     let took = clock.now() - started;
     ensure!(took < Duration::from_secs(4), "{took:?}");

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use history::Timestamp;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::commit_load::{CommitLoad, command_client, now, with_election_timeout};
+use crate::commit_load::{CommitLoad, command_client, now};
 use crate::quiet_machine;
 
 pub(crate) const CASES: &[Case] = &[case!(no_acknowledged_commit_is_lost_over_leader_kills)
@@ -25,11 +25,7 @@ fn no_acknowledged_commit_is_lost_over_leader_kills(sandbox: &Sandbox) -> Result
     let kills = quiet_machine::choose(50, 3);
     let timeout = Duration::from_millis(quiet_machine::choose(150, 400));
     let longest_election = quiet_machine::choose(Duration::from_secs(1), wait::WAIT_TIMEOUT);
-    let options = PairOptions {
-        rewrite_generated_file: &|name, text| with_election_timeout(timeout, name, text),
-        ..PairOptions::default()
-    };
-    let (mut pair, _) = Pair::start_all(sandbox, &quiet_machine::program(), options)?;
+    let (mut pair, _) = Pair::launch(sandbox, quiet_machine::router().election_timeout(timeout))?;
     let load = CommitLoad::start(&pair, 2)?;
     for kill in 1..=kills {
         load.wait_for_commits(1)?;

@@ -6,12 +6,13 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, router_running, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
@@ -20,7 +21,7 @@ use types::MacAddr;
 use wire::liveness;
 
 use crate::TANDEM_BINARY;
-use crate::detection::{expect_no_takeover, one_second_vrrp_options, wait_for_liveness_probes};
+use crate::detection::{expect_no_takeover, one_second_vrrp_router, wait_for_liveness_probes};
 
 pub(crate) const CASES: &[Case] = &[
     case!(crash_is_detected_by_the_closed_socket).mark_as_slow(),
@@ -38,13 +39,13 @@ const ORDINARY_CONFIRMATION_NS: u64 = 75_000_000;
 const DELAY_HISTORY: Duration = Duration::from_secs(11);
 
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, one_second_vrrp_options())?;
+    let (pair, active) = Pair::launch(sandbox, one_second_vrrp_router())?;
     wait_for_liveness_probes(&pair, active.other())?;
     Ok((pair, active))
 }
 
 /// Leaves only the direct HA link in a `node.toml`, and does not name its device.
-fn keep_direct_ha_link(_name: &str, text: &str) -> String {
+fn keep_direct_ha_link(text: &str) -> String {
     let is_switched = |table: &&str| table.starts_with("[[ha-link]]\nname = \"ha0\"");
     let tables = text.split_inclusive("\n\n").filter(|it| !is_switched(it));
     tables.collect::<String>().replace("device = \"ha1\"\n", "")
@@ -53,11 +54,8 @@ fn keep_direct_ha_link(_name: &str, text: &str) -> String {
 /// Checks that `fail` leads to a takeover without the ordinary confirmation. Late heartbeats on a busy machine turn fast
 /// detection off, so one of four attempts is enough.
 fn expect_fast_takeover(sandbox: &Sandbox, fail: impl Fn(&Pair, Side) -> Result<()>) -> Result<()> {
-    let options = PairOptions {
-        rewrite_generated_file: &keep_direct_ha_link,
-        ..one_second_vrrp_options()
-    };
-    let (mut pair, mut active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let spec = one_second_vrrp_router().edit_node_toml(keep_direct_ha_link);
+    let (mut pair, mut active) = Pair::launch(sandbox, spec)?;
     if pair
         .log_tail(Member::Node(active), 1_000)
         .contains("gets no real-time priority")
@@ -85,8 +83,7 @@ fn expect_fast_takeover(sandbox: &Sandbox, fail: impl Fn(&Pair, Side) -> Result<
             return Ok(());
         }
         pair.kill(Member::Node(active))?;
-        pair.network.restore_all_node_links(active)?;
-        pair.start(Member::Node(active))?;
+        pair.power_on(active)?;
         sleep(DELAY_HISTORY);
         active = pair.wait_until_ready()?;
     }
@@ -206,7 +203,8 @@ fn lan_host_that_floods_liveness_frames_causes_no_failover(sandbox: &Sandbox) ->
 /// Checks that flapping HA links move no role between this build and the `release` binary, whichever is active, and that
 /// a crash of the release does.
 pub(crate) fn check_ha_link_flaps_with_release(sandbox: &Sandbox, release: &str) -> Result<()> {
-    let (mut pair, old) = Pair::start_all(sandbox, release, one_second_vrrp_options())?;
+    let released = router_running(release).vrrp_interval_ms(1_000);
+    let (mut pair, old) = Pair::launch(sandbox, released)?;
     let new = old.other();
     pair.set_executable(TANDEM_BINARY);
     pair.terminate(Member::Node(new))?;
@@ -214,8 +212,7 @@ pub(crate) fn check_ha_link_flaps_with_release(sandbox: &Sandbox, release: &str)
     pair.wait_until_ready()?;
     flap_ha_links(&pair, old)?;
     pair.wait_until_ready()?;
-    pair.kill(Member::Node(old))?;
-    pair.wait_until_active(new)?;
+    pair.fail_over(old, Fault::Kill)?;
     pair.start_with_command(Member::Node(old), Command::new(release))?;
     pair.wait_until_ready()?;
     flap_ha_links(&pair, new)

@@ -40,9 +40,7 @@ router pair service-route web use-learned-routes true
 
 /// Runs a command line, which must succeed and print all of `expected`.
 fn expect_cli_output(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> Result<()> {
-    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
-    println!("$ tandem {line}\n{}", printed.text);
-    printed.expect_exit(0, expected)
+    pair.expect_cli(side, line, 0, expected)
 }
 
 fn show_trace_and_log_report_the_matching_firewall_rule(sandbox: &Sandbox) -> Result<()> {

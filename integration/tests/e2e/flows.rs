@@ -12,6 +12,7 @@ use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 
@@ -40,19 +41,6 @@ router pair service-route payroll use-learned-routes true
 router pair sessions dns-timeout 600000
 ";
 
-/// Runs a command line, which must end with `exit` and print all of `expected`.
-fn expect_cli_output(
-    pair: &Pair,
-    side: Side,
-    line: &str,
-    exit: i32,
-    expected: &[&str],
-) -> Result<()> {
-    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
-    println!("$ tandem {line}\n{}", printed.text);
-    printed.expect_exit(exit, expected)
-}
-
 fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
     pair.commit_settings(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
@@ -80,8 +68,7 @@ fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
         ),
     ] {
         client.send_to(b"x", (target, 99))?;
-        expect_cli_output(
-            &pair,
+        pair.expect_cli(
             active,
             &format!("trace {CLIENT} {target} --protocol udp --port 99"),
             0,
@@ -110,10 +97,9 @@ fn check_show_and_trace_output(pair: &Pair, active: Side) -> Result<()> {
             "no network-interface",
         ),
     ] {
-        expect_cli_output(pair, active, line, exit, &[expected])?;
+        pair.expect_cli(active, line, exit, &[expected])?;
     }
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         active.other(),
         "trace 192.0.2.100 203.0.113.20",
         0,
@@ -144,22 +130,19 @@ fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
     pair.kill(Member::Witness)?;
     exhaust_nat_ports(&pair, active)?;
     let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         active,
         "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
         0,
         &["nat-exhausted", cause],
     )?;
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         active,
         "trace 192.0.2.100:999 203.0.113.10:54 --protocol udp",
         0,
         &["leaves by wan"],
     )?;
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         active,
         "delete sessions --port 2000",
         6,
@@ -217,17 +200,10 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     };
     let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
     pair.wait_for_replication(3)?;
-    expect_cli_output(&pair, active, "delete sessions", 5, &["--force"])?;
-    expect_cli_output(
-        &pair,
-        active,
-        "delete sessions --service typo",
-        1,
-        &["no service"],
-    )?;
+    pair.expect_cli(active, "delete sessions", 5, &["--force"])?;
+    pair.expect_cli(active, "delete sessions --service typo", 1, &["no service"])?;
     let [one, two] = [first.1.local_addr()?.port(), second.1.local_addr()?.port()];
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         active.other(),
         &format!("delete sessions --port {one}"),
         0,
@@ -246,8 +222,7 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
             .any(|it| string_field(it, "message") == format!("DeleteSessions port={two}")))
     })?;
     expect_connection_reset(&mut first.0)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     check_two_way_bulk_transfer(&mut kept.0, &mut kept.1)?;
     expect_connection_reset(&mut second.0)
 }

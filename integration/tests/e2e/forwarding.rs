@@ -10,7 +10,7 @@ use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_tcp, connect_udp,
     expect_no_datagram, listen_tcp, receive_datagram, udp_round_trip,
 };
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use ipnet::IpNet;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -24,7 +24,7 @@ use lab::traffic::Ping;
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(tcp_over_ipv4_is_translated_with_intact_payload),
@@ -41,7 +41,7 @@ pub(crate) const CASES: &[Case] = &[
 const MAX_PACKET_TRANSIT_TIME: Duration = Duration::from_millis(300);
 
 fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let (mut client, mut server, seen_by_server) =
         connect_client_to_server(&pair.network, SERVER.into())?;
 
@@ -75,7 +75,7 @@ fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<
 
 /// Checks that source NAT uses endpoint-independent mapping (RFC 4787 REQ-1).
 fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let servers = [
         bind_udp(&pair.network.server, SERVER.into())?,
@@ -94,7 +94,7 @@ fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> 
 }
 
 fn ipv6_is_not_translated(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     let (mut client, mut server, seen_by_server) =
         connect_client_to_server(&pair.network, SERVER_V6.into())?;
     ensure!(seen_by_server == client.local_addr()?, "{seen_by_server}");
@@ -108,7 +108,7 @@ fn ipv6_is_not_translated(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     // The server has no route to the client's IPv4 address, so a reply proves the translation.
     let targets: [IpAddr; 4] = [
         SERVER.into(),
@@ -133,7 +133,7 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
 }
 
 fn fragmented_datagrams_pass_both_ways(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let ends: [(IpAddr, IpAddr, IpAddr); 2] = [
         (CLIENT.into(), SERVER.into(), WAN_ADDRESS.into()),
         (CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into()),
@@ -153,7 +153,7 @@ fn fragmented_datagrams_pass_both_ways(sandbox: &Sandbox) -> Result<()> {
 const DENIED_PORT: u16 = 9_999;
 
 /// Limits the IPv4 service to the WAN subnet, and adds a service that denies access.
-fn with_restrictive_policy(_name: &str, text: &str) -> String {
+fn with_restrictive_policy(text: &str) -> String {
     const DENIED_SERVICE_CONFIG: &str = "\
         service  closed
             name  closed
@@ -176,11 +176,8 @@ fn with_restrictive_policy(_name: &str, text: &str) -> String {
 }
 
 fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_restrictive_policy,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_config(with_restrictive_policy);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let denied = SocketAddr::from((SERVER, DENIED_PORT));
     let server = pair.network.server.run(|| UdpSocket::bind(denied))??;
@@ -204,7 +201,7 @@ fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result
 
 /// Checks that an existing session follows a new route, also after a takeover, and ends when a commit denies it.
 fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let next_hop = Ipv4Addr::new(203, 0, 113, 11);
     let address = NetChange::Address("wan0", IpNet::new(next_hop.into(), 24)?);
     pair.network.server.apply(&[address])?;
@@ -246,7 +243,7 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
 fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     let receiver = bind_udp(&pair.network.server, SERVER.into())?;

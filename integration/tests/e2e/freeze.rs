@@ -4,16 +4,18 @@ use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::consensus::ClusterStatus;
-use integration::{Pair, PairOptions, TestFileSystem, sockets, wait};
+use integration::flows::RANDOM_NAT_PORTS_CONFIG;
+use integration::{Pair, TestFileSystem, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::site::LanOrWan::{Lan, Wan};
+use lab::site::{Fault, RouterSpec};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -34,8 +36,7 @@ const UNCHECKED_FORCE_QUORUM_ARGS: [&str; 4] = ["request", "cluster", "survive",
 const CLUSTER_THAW_COMMAND_ARGS: [&str; 3] = ["request", "cluster", "thaw"];
 
 fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) =
-        Pair::start_all(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
+    let (mut pair, first) = Pair::launch(sandbox, freezing_router())?;
     let second = first.other();
     let load = TrafficLoad::start(&pair, 10)?;
     pair.wait_for_replication(load.session_count())?;
@@ -73,13 +74,10 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
     ensure!(pair.wait_until_ready()? == first, "the role has moved");
     ensure!(pair.wait_for_normal_quorum_on_both()? == alone);
     ensure!(pair.wait_for_same_config()? == text);
-    for side in Side::BOTH {
-        pair.wait_for_ha_verdict(side, "protected")?;
-    }
+    pair.wait_until_protected()?;
 
     // Repeat with the nodes swapped, using the unfreeze command.
-    pair.kill(Member::Node(first))?;
-    pair.wait_until_active(second)?;
+    pair.fail_over(first, Fault::Kill)?;
     expect_no_quorum_and_refused_commits(&pair, second)?;
     pair.run_cli(second, &CLUSTER_THAW_COMMAND_ARGS)?
         .expect_success("Generation 3 of the control group")?;
@@ -96,16 +94,12 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
 /// Checks that a node without a quorum finds NAT ports for new sessions, although its failed peer held nearly all port
 /// blocks and none can be granted.
 fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
-    let options = PairOptions {
-        rewrite_generated_file: &integration::flows::with_random_nat_ports,
-        ..freeze_on_quorum_loss_options()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let spec = freezing_router().settings(RANDOM_NAT_PORTS_CONFIG);
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
     let left = active.other();
     open_sessions(&pair, 5_000..60_000)?;
     pair.wait_for_replication(55_000)?;
-    pair.kill(Member::Node(active))?;
-    pair.wait_until_active(left)?;
+    pair.fail_over(active, Fault::Kill)?;
     expect_no_quorum_and_refused_commits(&pair, left)?;
 
     open_sessions(&pair, 60_000..63_000)?;
@@ -124,17 +118,10 @@ fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Resu
 
 /// Checks that a node takes more port blocks while its session changes wait for a quorum.
 fn full_replication_queue_does_not_delay_nat_port_blocks(sandbox: &Sandbox) -> Result<()> {
-    let with_short_queue = |name: &str, text: &str| {
-        integration::flows::with_random_nat_ports(name, text).replace(
-            "insecure-lab = true\n",
-            "insecure-lab = true\nreplication-queue = 400\n",
-        )
-    };
-    let options = PairOptions {
-        rewrite_generated_file: &with_short_queue,
-        ..freeze_on_quorum_loss_options()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let spec = freezing_router()
+        .settings(RANDOM_NAT_PORTS_CONFIG)
+        .node_keys("replication-queue = 400");
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
     pair.kill(Member::Node(active.other()))?;
     expect_no_quorum_and_refused_commits(&pair, active)?;
     // The node's preassigned blocks have 4,096 ports.
@@ -169,8 +156,7 @@ fn open_sessions(pair: &Pair, ports: std::ops::Range<u16>) -> Result<()> {
 fn after_both_force_quorum_the_loser_recovers_its_config_if_the_winner_dies(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair =
-        Pair::build_without_starting(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
+    let mut pair = Pair::build(sandbox, freezing_router())?;
     let (winner, loser) = (Side::A, Side::B);
     let disk = TestFileSystem::mount(&pair.member_dir(Member::Node(winner)).join("data"))?;
     for side in Side::BOTH {
@@ -241,8 +227,7 @@ fn after_both_force_quorum_the_loser_recovers_its_config_if_the_winner_dies(
 fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) =
-        Pair::start_all(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
+    let (mut pair, active) = Pair::launch(sandbox, freezing_router())?;
     let intact = active.other();
     let text = pair.config_with_tenant("before")?;
     pair.commit(active, &text)?
@@ -279,11 +264,8 @@ fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     Ok(())
 }
 
-fn freeze_on_quorum_loss_options() -> PairOptions<'static> {
-    PairOptions {
-        quorum_mode: QuorumMode::Freeze,
-        ..PairOptions::default()
-    }
+fn freezing_router() -> RouterSpec {
+    router().quorum(QuorumMode::Freeze)
 }
 
 /// Waits until the node is frozen (without a quorum, waiting for an operator), then checks that it refuses commits and

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{frame_sender, seeded_bytes};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -15,8 +15,8 @@ use lab::topology::Side;
 use serde_json::Value;
 use socket2::{Domain, Socket, Type};
 
-use crate::TANDEM_BINARY;
-use crate::support::TrafficLoad;
+use crate::router;
+use crate::support::under_load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(malformed_input_on_every_socket_is_counted_and_harmless),
@@ -24,43 +24,42 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 fn malformed_input_on_every_socket_is_counted_and_harmless(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, 20)?;
-    pair.wait_for_replication(load.session_count())?;
-    let epoch = pair.ha_status(active)?.epoch;
-    let before = (
-        invalid_advert_count(&pair, active)?,
-        pair.drop_count(active, "malformed")?,
-    );
-
-    for side in Side::BOTH {
-        send_garbage_to_raft(
-            &pair.network.witness,
-            (side.switched_ha_address(), 7400).into(),
-        )?;
-        send_garbage_heartbeats(
-            &pair.network.witness,
-            (side.switched_ha_address(), 7401).into(),
-        )?;
-    }
-    send_garbage_adverts(&pair.network.client)?;
-    send_garbage_frames(&pair.network.client)?;
-
-    wait::until_true("the counters to move", || {
-        let after = (
-            invalid_advert_count(&pair, active)?,
+    under_load(router(), 20).run(sandbox, |pair, active, load| {
+        let epoch = pair.ha_status(active)?.epoch;
+        let before = (
+            invalid_advert_count(pair, active)?,
             pair.drop_count(active, "malformed")?,
         );
-        Ok(after.0 > before.0 && after.1 > before.1)
-    })?;
-    pair.expect_no_failover(active, Duration::from_millis(500))?;
-    load.wait_until_flowing()?;
-    ensure!(
-        pair.ha_status(active)?.epoch == epoch,
-        "the epoch has moved"
-    );
-    ensure!(pair.wait_until_ready()? == active, "the role has moved");
-    load.stop_and_verify()
+
+        for side in Side::BOTH {
+            send_garbage_to_raft(
+                &pair.network.witness,
+                (side.switched_ha_address(), 7400).into(),
+            )?;
+            send_garbage_heartbeats(
+                &pair.network.witness,
+                (side.switched_ha_address(), 7401).into(),
+            )?;
+        }
+        send_garbage_adverts(&pair.network.client)?;
+        send_garbage_frames(&pair.network.client)?;
+
+        wait::until_true("the counters to move", || {
+            let after = (
+                invalid_advert_count(pair, active)?,
+                pair.drop_count(active, "malformed")?,
+            );
+            Ok(after.0 > before.0 && after.1 > before.1)
+        })?;
+        pair.expect_no_failover(active, Duration::from_millis(500))?;
+        load.wait_until_flowing()?;
+        ensure!(
+            pair.ha_status(active)?.epoch == epoch,
+            "the epoch has moved"
+        );
+        ensure!(pair.wait_until_ready()? == active, "the role has moved");
+        load.stop_and_verify()
+    })
 }
 
 /// Checks that 600 idle TCP connections to the nodes' Raft ports neither exhaust file descriptors nor affect readiness.
@@ -68,34 +67,33 @@ fn idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const CONNECTIONS_PER_NODE: usize = 300;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let load = TrafficLoad::start(&pair, 20)?;
-    pair.wait_for_replication(load.session_count())?;
+    under_load(router(), 20).run(sandbox, |pair, active, load| {
+        let flood = pair.network.witness.run(|| -> Result<Vec<TcpStream>> {
+            let targets =
+                Side::BOTH.map(|side| SocketAddr::from((side.switched_ha_address(), 7400)));
+            let connect = |target: &SocketAddr| Ok(TcpStream::connect(target)?);
+            targets
+                .iter()
+                .cycle()
+                .take(2 * CONNECTIONS_PER_NODE)
+                .map(connect)
+                .collect()
+        })??;
 
-    let flood = pair.network.witness.run(|| -> Result<Vec<TcpStream>> {
-        let targets = Side::BOTH.map(|side| SocketAddr::from((side.switched_ha_address(), 7400)));
-        let connect = |target: &SocketAddr| Ok(TcpStream::connect(target)?);
-        targets
-            .iter()
-            .cycle()
-            .take(2 * CONNECTIONS_PER_NODE)
-            .map(connect)
-            .collect()
-    })??;
-
-    for side in Side::BOTH {
-        let open = open_descriptor_count(&pair, side)?;
-        ensure!(
-            open < CONNECTIONS_PER_NODE,
-            "node {} has {open} descriptors",
-            side.name()
-        );
-    }
-    pair.expect_no_failover(active, Duration::from_millis(500))?;
-    ensure!(pair.wait_until_ready()? == active, "the role has moved");
-    load.wait_until_flowing()?;
-    drop(flood);
-    load.stop_and_verify()
+        for side in Side::BOTH {
+            let open = open_descriptor_count(pair, side)?;
+            ensure!(
+                open < CONNECTIONS_PER_NODE,
+                "node {} has {open} descriptors",
+                side.name()
+            );
+        }
+        pair.expect_no_failover(active, Duration::from_millis(500))?;
+        ensure!(pair.wait_until_ready()? == active, "the role has moved");
+        load.wait_until_flowing()?;
+        drop(flood);
+        load.stop_and_verify()
+    })
 }
 
 /// The number of open file descriptors of a node's process.

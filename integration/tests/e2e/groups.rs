@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use lab::topology::{RedundancyGroupLayout, Side};
 use lab::traffic::UdpProbe;
 use serde_json::{Value, json};
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::{ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
@@ -39,15 +40,11 @@ const MAX_TOLERATED_PROBE_LOSSES: u64 = 5;
 
 /// Starts a pair with each group on its preferred node, and traffic that crosses the fabric.
 fn start_active_active(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<(Pair, TrafficLoad)> {
-    let files = PairOptions {
-        vrrp_interval_ms,
-        group_layout: RedundancyGroupLayout::PerInterface,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    let spec = router()
+        .vrrp_interval_ms(vrrp_interval_ms)
+        .groups(RedundancyGroupLayout::PerInterface);
+    let mut pair = Pair::build(sandbox, spec)?;
+    pair.start_members()?;
     wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     pair.wait_for_replication(load.session_count())?;
@@ -97,8 +94,7 @@ fn either_node_takes_over_the_sessions_of_both_redundancy_groups(sandbox: &Sandb
         load.wait_until_flowing()?;
         load.open_connections(&pair, LOAD_CONNECTIONS)?;
 
-        pair.network.restore_all_node_links(lost)?;
-        pair.start(Member::Node(lost))?;
+        pair.power_on(lost)?;
         wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
         load.wait_until_flowing()?;
     }
@@ -137,10 +133,9 @@ fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
         "{there} cross, and {back} back"
     );
     // Node a's WAN link drops frames silently, so it must use its peer's link.
-    let port = pair.network.node(Side::A).wan.clone();
-    pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
+    pair.cut_link(Side::A, LanOrWan::Wan, LinkFault::SilentDrop)?;
     upload(160)?;
-    pair.network.restore(Side::A, &port)?;
+    pair.restore_link(Side::A, LanOrWan::Wan)?;
     wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     pair.power_off(Side::A)?;
     wait_for_active_nodes(&pair, Side::B, [Side::B; 2])?;
@@ -200,15 +195,14 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, 100)?;
-    let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
+    pair.cut_link(Side::B, LanOrWan::Lan, LinkFault::CarrierLoss)?;
     pair.wait_for_ha_verdict(Side::B, "unprotected")?;
     load.wait_until_flowing()?;
     // Neither node has resolved the client's IPv6 address yet.
     check_bulk_transfer(&pair)?;
     wait_for_active_nodes(&pair, Side::B, PREFERRED_NODES)?;
 
-    pair.network.restore(Side::B, &port)?;
+    pair.restore_link(Side::B, LanOrWan::Lan)?;
     wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
@@ -216,8 +210,7 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
 
 fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, 100)?;
-    let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, LinkFault::SilentDrop)?;
+    pair.cut_link(Side::B, LanOrWan::Lan, LinkFault::SilentDrop)?;
     load.wait_until_flowing()?;
     wait_for_active_nodes(&pair, Side::B, PREFERRED_NODES)?;
     load.stop_and_verify()
@@ -228,13 +221,8 @@ fn redundancy_group_does_not_move_to_a_node_isolated_from_its_network(
 ) -> Result<()> {
     let (pair, _load) =
         start_active_active(sandbox, integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
-    let port = pair.network.node(Side::A).wan.clone();
-    pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
-    let wait_for_text = |view, words| {
-        wait::until_true(words, || {
-            Ok(pair.show(Side::B, view)?.to_string().contains(words))
-        })
-    };
+    pair.cut_link(Side::A, LanOrWan::Wan, LinkFault::SilentDrop)?;
+    let wait_for_text = |view, words| pair.wait_for_show_text(Side::B, view, words);
     wait_for_text("ha", "interface wan (wan0) has a carrier")?;
     wait_for_text("ha explain", "forwarding stops until it recovers")?;
     pair.network.cut_ha_links(Side::B)?;
@@ -249,8 +237,7 @@ fn redundancy_group_does_not_move_to_a_node_isolated_from_its_network(
 
 fn node_without_lan_link_releases_the_wan_group_on_fabric_loss(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
-    let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
+    pair.cut_link(Side::B, LanOrWan::Lan, LinkFault::CarrierLoss)?;
     pair.network.cut_ha_links(Side::B)?;
     wait_for_active_nodes(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;

@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, LanOrWan, RouterSpec};
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::support::TrafficLoad;
+use crate::router;
+use crate::support::under_load;
 
 pub(crate) const CASES: &[Case] = &[
     case!(silently_dead_port_causes_failover_even_without_ha_links),
@@ -25,22 +26,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node),
 ];
 
-fn pair_options(quorum_mode: QuorumMode) -> PairOptions<'static> {
-    PairOptions {
-        quorum_mode,
-        vrrp_interval_ms: 250,
-        ..PairOptions::default()
-    }
-}
-
-fn start_under_load(
-    sandbox: &Sandbox,
-    files: PairOptions<'_>,
-) -> Result<(Pair, Side, TrafficLoad)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    let load = TrafficLoad::start(&pair, 5)?;
-    pair.wait_for_replication(load.session_count())?;
-    Ok((pair, active, load))
+fn pair_without_witness() -> RouterSpec {
+    router().quorum(QuorumMode::Freeze).vrrp_interval_ms(250)
 }
 
 fn wait_for_failed_check(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
@@ -55,88 +42,68 @@ fn wait_for_failed_check(pair: &Pair, side: Side, node: Side, text: &str) -> Res
 }
 
 fn silently_dead_port_causes_failover_even_without_ha_links(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
-    pair.network.cut_ha_links(first.other())?;
-    pair.network
-        .cut(first, &pair.network.node(first).wan, LinkFault::SilentDrop)?;
-    pair.wait_until_active(first.other())?;
-    wait_for_failed_check(&pair, first, first, "interface wan (wan0) has a carrier")?;
-    pair.run_cli(first, &["show", "interfaces"])?
-        .expect_success(", isolated")?;
-    load.wait_until_flowing()?;
-    pair.expect_no_failover(first.other(), Duration::from_secs(5))?;
-    load.stop_and_verify()
+    under_load(pair_without_witness(), 5).run(sandbox, |pair, first, load| {
+        pair.network.cut_ha_links(first.other())?;
+        pair.cut_link(first, LanOrWan::Wan, LinkFault::SilentDrop)?;
+        pair.wait_until_active(first.other())?;
+        wait_for_failed_check(pair, first, first, "interface wan (wan0) has a carrier")?;
+        pair.run_cli(first, &["show", "interfaces"])?
+            .expect_success(", isolated")?;
+        load.wait_until_flowing()?;
+        pair.expect_no_failover(first.other(), Duration::from_secs(5))?;
+        load.stop_and_verify()
+    })
 }
 
 fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
-    // The tracked gateway must not count as dead while the active node uses its peer's link.
-    pair.commit_settings(
-        active,
-        &["router pair redundancy-group pair track 203.0.113.10 weight 60"],
-    )?;
-    let (network, standby) = (&pair.network, active.other());
-    let dead = [
-        (standby, &network.node(standby).lan, "lan"),
-        (active, &network.node(active).wan, "wan"),
-    ];
-    for (side, port, name) in dead {
-        network.cut(side, port, LinkFault::SilentDrop)?;
-        wait_for_failed_check(
-            &pair,
+    under_load(pair_without_witness(), 5).run(sandbox, |pair, active, load| {
+        // The tracked gateway must not count as dead while the active node uses its peer's link.
+        pair.commit_settings(
             active,
-            side,
-            &format!("interface {name} ({name}0) has a carrier"),
+            &["router pair redundancy-group pair track 203.0.113.10 weight 60"],
         )?;
-    }
-    load.wait_until_flowing()?;
-    for (side, port, _) in dead {
-        network.restore(side, port)?;
-    }
-    pair.wait_until_ready()?;
-    pair.wait_for_ha_verdict(active, "protected")?;
-    load.wait_until_flowing()?;
-    load.stop_and_verify()
+        let (network, standby) = (&pair.network, active.other());
+        let dead = [
+            (standby, &network.node(standby).lan, "lan"),
+            (active, &network.node(active).wan, "wan"),
+        ];
+        for (side, port, name) in dead {
+            network.cut(side, port, LinkFault::SilentDrop)?;
+            wait_for_failed_check(
+                pair,
+                active,
+                side,
+                &format!("interface {name} ({name}0) has a carrier"),
+            )?;
+        }
+        load.wait_until_flowing()?;
+        for (side, port, _) in dead {
+            network.restore(side, port)?;
+        }
+        pair.wait_until_ready()?;
+        pair.wait_for_ha_verdict(active, "protected")?;
+        load.wait_until_flowing()?;
+        load.stop_and_verify()
+    })
 }
 
 fn dead_port_without_link_checks_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| {
-        let key = if name == "node.toml" {
-            "unchecked-devices = [\"wan0\"]\n"
-        } else {
-            ""
-        };
-        [key, text].concat()
-    };
-    let (mut pair, active, _load) = start_under_load(
-        sandbox,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..pair_options(QuorumMode::Freeze)
-        },
-    )?;
-    pair.network.cut(
-        active,
-        &pair.network.node(active).wan,
-        LinkFault::SilentDrop,
-    )?;
-    pair.expect_no_failover(active, Duration::from_secs(5))?;
-    pair.run_cli(active, &["show", "ha"])?
-        .expect_success("unchecked, apart from its carrier, on wan\n")?;
-    pair.network.cut(
-        active,
-        &pair.network.node(active).lan,
-        LinkFault::SilentDrop,
-    )?;
-    pair.wait_until_active(active.other()).map(drop)
+    let spec = pair_without_witness().node_keys("unchecked-devices = [\"wan0\"]");
+    under_load(spec, 5).run(sandbox, |pair, active, _load| {
+        pair.cut_link(active, LanOrWan::Wan, LinkFault::SilentDrop)?;
+        pair.expect_no_failover(active, Duration::from_secs(5))?;
+        pair.run_cli(active, &["show", "ha"])?
+            .expect_success("unchecked, apart from its carrier, on wan\n")?;
+        pair.cut_link(active, LanOrWan::Lan, LinkFault::SilentDrop)?;
+        pair.wait_until_active(active.other()).map(drop)
+    })
 }
 
 fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const NO_LISTENER_MESSAGE: &str = "no program listens for host-service ssh";
-    let (mut pair, first) =
-        Pair::start_all(sandbox, TANDEM_BINARY, pair_options(QuorumMode::Freeze))?;
+    let (mut pair, first) = Pair::launch(sandbox, pair_without_witness())?;
     let second = first.other();
     let listen = |pair: &Pair, side| -> Result<TcpListener> {
         Ok(pair
@@ -168,41 +135,40 @@ fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
 }
 
 fn peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, _load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
-    pair.kill(Member::Node(active.other()))?;
-    pair.wait_for_alarm(active, "peer")?;
-    pair.wait_for_alarm(active, "quorum")?;
-    let alarms = pair.show_nonempty_array(active, "alarms", "alarms")?;
-    let alarm = |kind| {
-        alarms
+    under_load(pair_without_witness(), 5).run(sandbox, |pair, active, _load| {
+        pair.kill(Member::Node(active.other()))?;
+        pair.wait_for_alarm(active, "peer")?;
+        pair.wait_for_alarm(active, "quorum")?;
+        let alarms = pair.show_nonempty_array(active, "alarms", "alarms")?;
+        let alarm = |kind| {
+            alarms
+                .iter()
+                .find(|it| string_field(it, "kind") == kind)
+                .context(kind)
+        };
+        ensure!(
+            string_field(alarm("quorum")?, "caused_by") == string_field(alarm("peer")?, "id"),
+            "{alarms:?}"
+        );
+        let reply = pair.wait_for_ha_verdict(active, "no-quorum")?;
+        let roots = array_field(&reply, "checks")
             .iter()
-            .find(|it| string_field(it, "kind") == kind)
-            .context(kind)
-    };
-    ensure!(
-        string_field(alarm("quorum")?, "caused_by") == string_field(alarm("peer")?, "id"),
-        "{alarms:?}"
-    );
-    let reply = pair.wait_for_ha_verdict(active, "no-quorum")?;
-    let roots = array_field(&reply, "checks")
-        .iter()
-        .filter(|it| it.get("caused_by").is_none_or(Value::is_null));
-    ensure!(
-        roots.map(|it| string_field(it, "name")).eq(["peer"]),
-        "{reply}"
-    );
-    pair.run_cli(active, &["show", "ha"])?
-        .expect_success("    causes quorum: the control group has no leader")
+            .filter(|it| it.get("caused_by").is_none_or(Value::is_null));
+        ensure!(
+            roots.map(|it| string_field(it, "name")).eq(["peer"]),
+            "{reply}"
+        );
+        pair.run_cli(active, &["show", "ha"])?
+            .expect_success("    causes quorum: the control group has no leader")
+    })
 }
 
 fn restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) =
-        Pair::start_all(sandbox, TANDEM_BINARY, pair_options(QuorumMode::Freeze))?;
+    let (mut pair, first) = Pair::launch(sandbox, pair_without_witness())?;
     let second = first.other();
-    pair.kill(Member::Node(first))?;
-    pair.wait_until_active(second)?;
+    pair.fail_over(first, Fault::Kill)?;
     wait::until("a forced quorum", || {
         pair.run_cli(second, &["request", "cluster", "unfreeze"])?
             .expect_success("Generation 2")

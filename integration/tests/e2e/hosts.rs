@@ -9,16 +9,15 @@ use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, expect_no_datagram,
     receive_datagram,
 };
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
-use lab::host::NetChange;
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, HostSpec};
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, SERVER_V6, ip_prefix};
 use types::MacAddr;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_blocked_host_loses_its_sessions_and_every_new_address_on_both_nodes),
@@ -31,19 +30,9 @@ const SILENCE: Duration = Duration::from_millis(500);
 
 /// Starts a pair whose client and server have known MAC addresses.
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let network = &pair.network;
-    network
-        .client
-        .apply(&[NetChange::Mac("lan0", CLIENT_MAC)])?;
-    network
-        .server
-        .apply(&[NetChange::Mac("wan0", SERVER_MAC)])?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
-    Ok((pair, active))
+    let client = HostSpec::new("client").device("lan0").mac(CLIENT_MAC);
+    let server = HostSpec::new("server").device("wan0").mac(SERVER_MAC);
+    Pair::launch(sandbox, router().site().host(client).host(server))
 }
 
 /// Gives the client the further address `number` in each family. Returns a socket on each, connected to one of the server.
@@ -52,7 +41,7 @@ fn flows_from_new_addresses(pair: &Pair, number: u8) -> Result<Vec<(UdpSocket, U
     let v6 = IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 7, number.into()));
     let (client, server) = (&pair.network.client, &pair.network.server);
     let open = |(from, length, to): (IpAddr, u8, IpAddr)| {
-        client.apply(&[NetChange::Address("lan0", ip_prefix(from, length))])?;
+        client.add_address("lan0", ip_prefix(from, length))?;
         let sender = wait::until("the new address", || bind_udp(client, from).map(Some))?;
         let receiver = bind_udp(server, to)?;
         sender.connect(receiver.local_addr()?)?;
@@ -110,8 +99,7 @@ fn a_blocked_host_loses_its_sessions_and_every_new_address_on_both_nodes(
     let shown = pair.run_cli(active, &["show", "firewall"])?;
     shown.expect_success(&CLIENT_MAC.to_string())?;
 
-    pair.kill(Member::Node(active))?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::Kill)?;
     let after_takeover = flows_from_new_addresses(&pair, 203)?;
     expect_delivery(&after_takeover, false)?;
     wait::until("a commit on the survivor", || {
@@ -134,7 +122,7 @@ fn a_rule_for_a_destination_host_holds_for_an_address_never_seen(sandbox: &Sandb
             &[&format!("host nas mac-address {mac}"), rule[0], rule[1]],
         )?;
         let address = Ipv4Addr::new(203, 0, 113, number);
-        server.apply(&[NetChange::Address("wan0", ip_prefix(address, 24))])?;
+        server.add_address("wan0", ip_prefix(address, 24))?;
         let (sender, receiver) = (
             bind_udp(client, CLIENT.into())?,
             bind_udp(server, address.into())?,

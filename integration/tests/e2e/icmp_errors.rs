@@ -4,12 +4,12 @@
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
+use integration::Pair;
 use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
     seeded_bytes, udp_round_trip,
 };
-use integration::{Pair, PairOptions};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -17,7 +17,7 @@ use lab::topology::pair_witness::{
     CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, SERVER_V6, WAN_ADDRESS,
 };
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(port_unreachable_quotes_the_clients_untranslated_addresses),
@@ -33,7 +33,7 @@ fn port_unreachable_quotes_the_clients_untranslated_addresses(sandbox: &Sandbox)
         (Family::V4, IpAddr::V4(SERVER), (3, 3)),
         (Family::V6, IpAddr::V6(SERVER_V6), (1, 4)),
     ];
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     for (family, address, unreachable) in PORT_UNREACHABLE {
         let icmp = IcmpSocket::open(&pair.network.client, family)?;
         let closed = bind_udp(&pair.network.server, address)?.local_addr()?;
@@ -75,7 +75,7 @@ fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()>
             (3, 0),
         ),
     ];
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     for (family, address, gateway, exceeded) in TIME_EXCEEDED {
         let icmp = IcmpSocket::open(&pair.network.client, family)?;
         let server = bind_udp(&pair.network.server, address)?;
@@ -117,14 +117,9 @@ const SMALL_MTU: u32 = 1_400;
 /// Starts a pair whose WAN interface has an MTU of `SMALL_MTU`. Also returns the active side.
 fn start_with_small_wan_mtu(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let mtu = format!("source-nat  true\n mtu  {SMALL_MTU}\n");
-    let edit = |_: &str, text: &str| text.replace("source-nat  true\n", &mtu);
-    Pair::start_all(
+    Pair::launch(
         sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
+        router().edit_config(move |text| text.replace("source-nat  true\n", &mtu)),
     )
 }
 

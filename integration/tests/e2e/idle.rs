@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(threads_of_unconfigured_features_sleep)];
 
@@ -19,7 +19,7 @@ const IDLE_THREAD_NAMES: [&str; 4] = ["SessionRecords", "api", "bfd", "local-ser
 const SAMPLE_WINDOW: Duration = Duration::from_secs(6);
 
 fn threads_of_unconfigured_features_sleep(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let node = pair.process_id(Member::Node(active))?;
     wait::until("a period without wake-ups", || {
         let before = wake_up_counts(node)?;

@@ -21,6 +21,8 @@ use serde_json::Value;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::router;
+
 mod generate;
 #[path = "../../../raft/fuzz/src/input.rs"]
 #[expect(
@@ -30,8 +32,6 @@ mod generate;
 )]
 mod input;
 mod raw;
-
-use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] =
     &[case!(invalid_api_requests_are_refused_and_change_nothing).mark_as_slow()];
@@ -52,7 +52,7 @@ const MAX_MESSAGE_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
 const MAX_ERROR_MESSAGE_BYTES: usize = 5_000;
 
 fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap(sandbox, router())?;
     pair.join_second_node()?;
     let methods = operator_api_methods()?;
     let (before, written) = (

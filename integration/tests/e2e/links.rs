@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
@@ -14,10 +14,9 @@ use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::commit_load::{CommitLoad, CommitTotals, with_election_timeout};
-use crate::quiet_machine;
+use crate::commit_load::{CommitLoad, CommitTotals};
 use crate::support::TrafficLoad;
+use crate::{quiet_machine, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_either_ha_link_is_reported_and_does_not_affect_traffic),
@@ -39,16 +38,13 @@ const SHORT_ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_raft_on_both_links,
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_node_toml(with_raft_on_both_links);
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
     let mut load = TrafficLoad::start(&pair, 20)?;
     let epoch = pair.ha_status(active)?.epoch;
     let standby = active.other();
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_ha_verdict(&pair, active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     let cost = pair.show(active, "stats ha what-if part ha-link name ha0")?;
     let figures = [0, 1, 2].map(|row| cost.pointer(&format!("/stats/{row}/value"))?.as_f64());
     ensure!(
@@ -64,7 +60,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     pair.network
         .cut(standby, &node.ha_switch_port, LinkFault::SilentDrop)?;
     wait_for_link_states(&pair, ["down", "up"])?;
-    wait_for_ha_verdict(&pair, active, "degraded")?;
+    pair.wait_for_ha_verdict(active, "degraded")?;
     let explained = pair.show(active, "ha explain")?;
     ensure!(
         explained.to_string().contains("\"name\":\"ha-links\""),
@@ -76,7 +72,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     let node = pair.network.node(standby);
     pair.network.restore(standby, &node.ha_switch_port)?;
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_ha_verdict(&pair, active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
 
     // Cut the direct link.
     let host = &pair.network.node(standby).host;
@@ -102,30 +98,17 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
 fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_four_ha_links,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, &quiet_machine::program(), files)?;
+    let spec = quiet_machine::router().edit_node_toml(with_four_ha_links);
+    let mut pair = Pair::build(sandbox, spec)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     for link in EXTRA_HA_LINK_NUMBERS {
         let device = format!("ha{link}");
         DirectLink::between(a, b, &device)?;
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-            host.apply(&[NetChange::Address(
-                &device,
-                ip_prefix(extra_link_address(link, side), 30),
-            )])?;
+            host.add_address(&device, ip_prefix(extra_link_address(link, side), 30))?;
         }
     }
-    for member in [
-        Member::Node(Side::A),
-        Member::Node(Side::B),
-        Member::Witness,
-    ] {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     wait_for_link_states(&pair, ["up"; 4])?;
     let mut load = TrafficLoad::start(&pair, 20)?;
     let commits = CommitLoad::start(&pair, 1)?;
@@ -166,8 +149,8 @@ const fn extra_link_address(link: u8, side: Side) -> Ipv4Addr {
 }
 
 /// Edits `node.toml` so that Raft and heartbeats use all four HA links.
-fn with_four_ha_links(name: &str, text: &str) -> String {
-    let mut text = with_raft_on_both_links(name, text);
+fn with_four_ha_links(text: &str) -> String {
+    let mut text = with_raft_on_both_links(text);
     for side in Side::BOTH {
         let listening = format!("\"{}:7400\"", side.direct_ha_address());
         let more = EXTRA_HA_LINK_NUMBERS
@@ -191,17 +174,14 @@ fn with_four_ha_links(name: &str, text: &str) -> String {
 /// Checks that an HA link recovers after its device is recreated with a new interface index, which requires binding its
 /// socket again.
 fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     wait_for_link_states(&pair, ["up", "up"])?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     b.apply(&[NetChange::Delete("ha1")])?;
     wait_for_link_states(&pair, ["up", "down"])?;
     DirectLink::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-        host.apply(&[NetChange::Address(
-            "ha1",
-            ip_prefix(side.direct_ha_address(), 30),
-        )])?;
+        host.add_address("ha1", ip_prefix(side.direct_ha_address(), 30))?;
     }
     wait_for_link_states(&pair, ["up", "up"])?;
     ensure!(pair.wait_until_ready()? == active);
@@ -209,7 +189,7 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
 }
 
 fn commits_on_both_nodes_are_not_delayed_by_ha_link_loss(sandbox: &Sandbox) -> Result<()> {
-    check_commits_during_link_loss(sandbox, PairOptions::default().vrrp_interval_ms)
+    check_commits_during_link_loss(sandbox, integration::VRRP_INTERVAL_MS)
 }
 
 /// Checks that Raft connections leave a failed HA link quickly, although slow advertisements declare the link down only
@@ -221,18 +201,11 @@ fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
 }
 
 fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &|name, text| {
-            let text = with_raft_on_both_links(name, text);
-            quiet_machine::choose(
-                with_election_timeout(SHORT_ELECTION_TIMEOUT, name, &text),
-                text,
-            )
-        },
-        vrrp_interval_ms,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, &quiet_machine::program(), files)?;
+    let spec = quiet_machine::router()
+        .edit_node_toml(with_raft_on_both_links)
+        .vrrp_interval_ms(vrrp_interval_ms);
+    let spec = quiet_machine::choose(spec.clone().election_timeout(SHORT_ELECTION_TIMEOUT), spec);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     wait_for_link_states(&pair, ["up", "up"])?;
     let commits = CommitLoad::start(&pair, 1)?;
     commits.wait_for_commits(10)?;
@@ -307,10 +280,7 @@ fn terms_and_epoch(pair: &Pair, side: Side) -> Result<(Vec<u64>, String)> {
 }
 
 /// Edits `node.toml` so that both nodes listen for Raft on both HA links.
-fn with_raft_on_both_links(name: &str, text: &str) -> String {
-    if name != "node.toml" {
-        return text.to_owned();
-    }
+fn with_raft_on_both_links(text: &str) -> String {
     let mut text = text.to_owned();
     for side in Side::BOTH {
         let first = format!("\"{}:7400\"", side.switched_ha_address());
@@ -342,16 +312,6 @@ fn wait_for_link_states<const N: usize>(pair: &Pair, expected: [&str; N]) -> Res
                 ensure!(number("rtt_us").is_some(), "{link}");
             }
         }
-        Ok(true)
-    })
-}
-
-fn wait_for_ha_verdict(pair: &Pair, side: Side, expected: &str) -> Result<()> {
-    wait::until_true(&format!("the verdict {expected}"), || {
-        let reply = pair.show(side, "ha")?;
-        let verdict = reply.get("verdict").and_then(Value::as_str);
-        let checks = reply.get("checks").map(ToString::to_string);
-        ensure!(verdict == Some(expected), "{verdict:?}: {checks:?}");
         Ok(true)
     })
 }

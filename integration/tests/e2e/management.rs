@@ -13,8 +13,6 @@ use lab::harness::{Case, case};
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-
 pub(crate) const CASES: &[Case] = &[
     case!(monitoring::example_monitoring_commands_print_the_expected_format).mark_as_slow(),
     case!(load::cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle)

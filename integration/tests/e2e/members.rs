@@ -3,18 +3,19 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::flows::with_random_nat_ports;
+use integration::flows::RANDOM_NAT_PORTS_CONFIG;
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::site::LanOrWan::{Lan, Wan};
+use lab::site::authority_config;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use raft_state::port_block;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(failed_node_can_be_removed_only_after_its_peer_forces_quorum).mark_as_slow(),
@@ -81,7 +82,7 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
 fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
     let (stays, goes) = (Side::A, Side::B);
-    let text = with_random_nat_ports("site.conf", &pair.running_config(stays)?);
+    let text = pair.running_config(stays)? + &authority_config(RANDOM_NAT_PORTS_CONFIG);
     pair.commit(stays, &text)?.expect_success("is committed")?;
     // Each node of a pair has half of the preassigned port blocks; a single node has all of them.
     let mut senders = Vec::new();
@@ -127,8 +128,8 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
         let (a, b) = text.split_at(place);
         format!("{a}{}", b.replacen(from, to, 1))
     };
-    let mistaken = |_: &str, text: &str| of_b(text, "lan0", MISSING_DEVICE);
-    let mut pair = Pair::bootstrap_with_edited_files(sandbox, TANDEM_BINARY, &mistaken)?;
+    let mistaken = router().edit_config(move |text| of_b(text, "lan0", MISSING_DEVICE));
+    let mut pair = Pair::bootstrap(sandbox, mistaken)?;
     pair.start_second_node()?;
     let lacks = format!("there is no network device '{MISSING_DEVICE}'");
     wait::until_true("b to say what it lacks", || {
@@ -232,7 +233,7 @@ fn nat_port_block_parities_in_use(pair: &Pair, senders: &mut Vec<UdpSocket>) -> 
 
 /// A ready pair, created with `cluster init` and `cluster join`.
 fn bootstrap_and_join(sandbox: &Sandbox) -> Result<Pair> {
-    let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
+    let mut pair = Pair::bootstrap(sandbox, router())?;
     wait_until_peer_not_in_status(&pair, Side::A)?;
     pair.join_second_node()?;
     Ok(pair)

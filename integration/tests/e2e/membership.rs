@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::observe::{HaView, ShowClient};
@@ -14,7 +14,7 @@ use lab::topology::Side;
 use nix::mount::{MsFlags, mount, umount};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[case!(
     documented_init_join_replace_and_remove_procedures_work
@@ -64,7 +64,7 @@ struct TestCluster {
 impl TestCluster {
     fn prepare(sandbox: &Sandbox) -> Result<Self> {
         let site = Self {
-            pair: Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?,
+            pair: Pair::build(sandbox, router())?,
         };
         for member in Member::ALL {
             fs::remove_file(site.pair.member_dir(member).join("node.toml"))?;

@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
+use integration::Pair;
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
-use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -12,7 +12,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(every_show_view_has_json_and_text_output),
@@ -38,7 +38,7 @@ const VIEWS_AND_EXPECTED_TEXT: [(&str, &str); 11] = [
 ];
 
 fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
@@ -79,7 +79,7 @@ fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let (client, _server, seen) = connect_client_to_server(&pair.network, SERVER.into())?;
     pair.wait_for_replication(1)?;
     let port = client.local_addr()?.port().to_string();
@@ -129,7 +129,7 @@ fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandb
 }
 
 fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let shown = run_show(&pair, active, &["config"])?.stdout;
     let file = pair.directory().join("shown.conf");
     std::fs::write(&file, &shown)?;
@@ -147,17 +147,14 @@ fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> 
             std::fs::copy(&file, pair.member_dir(member).join("site.conf"))?;
         }
     }
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let again = run_show(&pair, active, &["config"])?.stdout;
     ensure!(again == shown, "{}", String::from_utf8_lossy(&again));
     Ok(())
 }
 
 fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build(sandbox, router())?;
     let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let text = std::fs::read_to_string(&file)?;
     let wrong = text.replacen("vrid  10", "vrid  256", 1).replacen(
@@ -190,7 +187,7 @@ fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()>
 }
 
 fn unreachable_node_gives_exit_code_three(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let nowhere = sandbox.directory().join("nobody.sock");
     let output = Command::new(TANDEM_BINARY)
         .args(["show", "ha", "--socket"])

@@ -1,14 +1,14 @@
 //! Sessions on several session processors, across takeovers and changes of their number.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -22,38 +22,26 @@ const LOAD_CONNECTIONS: u32 = 50;
 /// Checks that sessions spread by hash over three session processors survive a failover and a failback. Each must be on
 /// the shard that its packets reach.
 fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox) -> Result<()> {
-    let edit = |file: &str, text: &str| match file {
-        "site.conf" => with_processor_count(text, 3),
-        _ => text.to_owned(),
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_config(|text| with_processor_count(text, 3));
+    let (mut pair, first) = Pair::launch(sandbox, spec)?;
     let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let second = first.other();
     wait_for_sessions_on_each_processor(&pair, 3, load.session_count())?;
 
-    pair.power_off(first)?;
-    pair.wait_until_active(second)?;
-    load.wait_until_flowing()?;
+    pair.fail_under(&load, first, Fault::PowerCut)?;
     load.open_connections(&pair, LOAD_CONNECTIONS)?;
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_until_ready()?;
     pair.wait_for_replication(load.session_count())?;
 
-    pair.power_off(second)?;
-    pair.wait_until_active(first)?;
-    load.wait_until_flowing()?;
+    pair.fail_under(&load, second, Fault::PowerCut)?;
     load.stop_and_verify()
 }
 
 /// Checks that commits can raise and lower the number of session processors under traffic, and that all sessions
 /// survive a later takeover.
 fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, first) = Pair::launch(sandbox, router())?;
     let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let text = pair.running_config(first)?;
     let at_first = interface_io_backends(&pair, first)?;
@@ -75,9 +63,7 @@ fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Re
         }
     }
 
-    pair.power_off(first)?;
-    pair.wait_until_active(first.other())?;
-    load.wait_until_flowing()?;
+    pair.fail_under(&load, first, Fault::PowerCut)?;
     load.stop_and_verify()
 }
 

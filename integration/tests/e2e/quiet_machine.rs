@@ -9,6 +9,10 @@ pub(crate) fn choose<T>(full: T, reduced: T) -> T {
     }
 }
 
-pub(crate) fn program() -> String {
-    std::env::var("TANDEM_PROGRAM").unwrap_or_else(|_| crate::TANDEM_BINARY.to_owned())
+/// The default router, which runs `TANDEM_PROGRAM` if that is set.
+pub(crate) fn router() -> lab::site::RouterSpec {
+    std::env::var("TANDEM_PROGRAM").map_or_else(
+        |_| crate::router(),
+        |program| integration::router_running(&program),
+    )
 }

@@ -5,16 +5,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::flows::RANDOM_NAT_PORTS_CONFIG;
 use integration::sockets::seeded_bytes;
-use integration::{Pair, PairOptions, TestFileSystem, wait};
+use integration::{Pair, TestFileSystem, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, RouterSpec};
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -29,10 +31,8 @@ pub(crate) const CASES: &[Case] = &[
 fn nodes_agree_on_the_config_after_members_are_killed_during_cluster_formation(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    let mut pair = Pair::build(sandbox, router())?;
+    pair.start_members()?;
     for kill in random_kills(11, 6) {
         kill.execute(&mut pair)?;
     }
@@ -56,7 +56,7 @@ fn nodes_agree_on_the_config_after_members_are_killed_during_cluster_formation(
 }
 
 fn kills_at_any_moment_under_traffic_lose_no_configuration(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let before = running_revision_and_text(&pair, active)?;
     let load = TrafficLoad::start(&pair, 20)?;
     for kill in random_kills(23, 10) {
@@ -133,7 +133,7 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
         }),
         ("all flipped", "", |bytes| flip_some_bytes(bytes)),
     ];
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let before = running_revision_and_text(&pair, active)?;
     let load = TrafficLoad::start(&pair, 10)?;
     let torn = active.other();
@@ -191,7 +191,7 @@ fn list_files_recursively(directory: &Path) -> Result<Vec<PathBuf>> {
 fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, disks) = pair_on_small_disks(sandbox, random_nat_port_options())?;
+    let (mut pair, disks) = pair_on_small_disks(sandbox, random_nat_port_router())?;
     let active = pair.wait_until_ready()?;
     let full = Member::Node(active.other());
     let disk = disk_of(&disks, active.other())?;
@@ -264,21 +264,14 @@ fn expect_disk_events_logged_once(pair: &Pair, member: Member) -> Result<()> {
 /// its disk has free space.
 fn active_node_keeps_forwarding_with_a_full_disk(sandbox: &Sandbox) -> Result<()> {
     for store in ["sled", "redb"] {
-        let edit = move |name: &str, text: &str| match name {
-            "node.toml" => format!("store = \"{store}\"\n{text}"),
-            _ => text.to_owned(),
-        };
-        let files = PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        };
-        check_forwarding_with_full_disk(sandbox, files).with_context(|| format!("on {store}"))?;
+        let spec = router().edit_node_toml(move |text| format!("store = \"{store}\"\n{text}"));
+        check_forwarding_with_full_disk(sandbox, spec).with_context(|| format!("on {store}"))?;
     }
     Ok(())
 }
 
-fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<()> {
-    let (mut pair, disks) = pair_on_small_disks(sandbox, files)?;
+fn check_forwarding_with_full_disk(sandbox: &Sandbox, spec: RouterSpec) -> Result<()> {
+    let (mut pair, disks) = pair_on_small_disks(sandbox, spec)?;
     let gone = pair.wait_until_ready()?;
     let survivor = gone.other();
     let disk = disk_of(&disks, survivor)?;
@@ -286,8 +279,7 @@ fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) ->
     pair.wait_for_replication(load.session_count())?;
 
     disk.fill()?;
-    pair.power_off(gone)?;
-    pair.wait_until_active(survivor)?;
+    pair.fail_over(gone, Fault::PowerCut)?;
     // The control group needs the survivor's vote, which cannot be written.
     wait_for_full_disk_report(&pair, survivor, &disk_full_reason(disk))?;
     ensure!(pair.ha_status(survivor)?.is_active());
@@ -318,25 +310,17 @@ fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) ->
 }
 
 /// Starts a pair whose nodes each have their data on a small file system.
-fn pair_on_small_disks(
-    sandbox: &Sandbox,
-    files: PairOptions<'_>,
-) -> Result<(Pair, Vec<TestFileSystem>)> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+fn pair_on_small_disks(sandbox: &Sandbox, spec: RouterSpec) -> Result<(Pair, Vec<TestFileSystem>)> {
+    let mut pair = Pair::build(sandbox, spec)?;
     let homes = Side::BOTH.map(|side| pair.member_dir(Member::Node(side)).join("data"));
     let disks = homes.iter().map(|path| TestFileSystem::mount(path));
     let disks: Vec<_> = disks.collect::<Result<_>>()?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    pair.start_members()?;
     Ok((pair, disks))
 }
 
-fn random_nat_port_options() -> PairOptions<'static> {
-    PairOptions {
-        rewrite_generated_file: &integration::flows::with_random_nat_ports,
-        ..PairOptions::default()
-    }
+fn random_nat_port_router() -> RouterSpec {
+    router().settings(RANDOM_NAT_PORTS_CONFIG)
 }
 
 fn disk_of(disks: &[TestFileSystem], side: Side) -> Result<&TestFileSystem> {

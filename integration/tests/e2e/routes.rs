@@ -6,17 +6,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
 use integration::routes::{REMOTE_HOST, RouteProbe};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, ip_prefix};
 use lab::topology::{QuorumMode, Side};
-use lab::zebra::{MockZebra, bgp_route_message, config_without_frr, encode_fpm_frames};
+use lab::zebra::{MockZebra, bgp_route_message, encode_fpm_frames, without_frr};
 use wire::fpm::Message;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 const ROUTER_CONFIG_PATH: &str = "config authority router pair";
 
 pub(crate) const CASES: &[Case] = &[
@@ -33,15 +32,8 @@ fn start_with_learned_route(
     quorum_mode: QuorumMode,
     more: &str,
 ) -> Result<(Pair, Side, MockZebra)> {
-    let edit = |name: &str, text: &str| {
-        config_without_frr(name, text) + if name == "site.conf" { more } else { "" }
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        quorum_mode,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = without_frr(router().quorum(quorum_mode)).more_config(more);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     let mut zebra = connect_zebra(&pair, active)?;
     zebra.send([bgp_route_message(
         ip_prefix(REMOTE_HOST, 24),
@@ -111,8 +103,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
         SERVER.into(),
     )])?;
     probe.wait_for_reply()?;
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_for_same_routes()
 }
 
@@ -152,8 +143,7 @@ fn surviving_node_republishes_its_routes_after_the_raft_state_group_restarts(
     pair.wait_for_route(second, "198.51.100.7", "bgp 203.0.113.10 stale")?;
     pair.wait_for_ha_verdict(second, "no-quorum")?;
     pair.wait_for_ha_verdict(second, "unprotected")?;
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_for_route(first, "198.51.100.7", "bgp 203.0.113.10 copy")?;
     wait::check_repeatedly_for(Duration::from_millis(500), || {
         ensure!(pair.fib_route(second, "198.51.100.7")? == "bgp 203.0.113.10 stale");
@@ -182,9 +172,7 @@ fn tracked_and_recursive_static_routes_follow_gateway_reachability(
     zebra.send([Message::Withdrawal(ip_prefix(REMOTE_HOST, 24))])?;
     pair.wait_for_route(active.other(), "198.19.0.1", "")?;
     let gateway = ip_prefix([203, 0, 113, 20], 24);
-    pair.network
-        .server
-        .apply(&[NetChange::Address("wan0", gateway)])?;
+    pair.network.server.add_address("wan0", gateway)?;
     for side in Side::BOTH {
         pair.wait_for_route(side, "198.19.0.1", "static 203.0.113.20 fresh")?;
     }

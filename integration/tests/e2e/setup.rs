@@ -3,13 +3,14 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions};
+use integration::{Pair, STATIC_UPLINK_SETUP};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use types::ClusterVersion;
 
-use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(config_generated_by_setup_forwards_and_fails_over),
@@ -37,8 +38,7 @@ vrrp_instance gateway {
 ";
 
 fn config_generated_by_setup_forwards_and_fails_over(sandbox: &Sandbox) -> Result<()> {
-    let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
-    let text = stdout_of(Command::new(TANDEM_BINARY).args(words.split(' ')))?;
+    let text = router().setup(STATIC_UPLINK_SETUP).config_text()?;
     commit_and_fail_over(sandbox, &text, GUEST_VLAN_CONFIG)
 }
 
@@ -73,15 +73,7 @@ fn stdout_of(command: &mut Command) -> Result<String> {
 /// Starts a pair with the configuration `text`, commits it with `addition` prepended under load, and checks that
 /// connections survive a failover.
 fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result<()> {
-    let edit = |name: &str, old: &str| if name == "site.conf" { text } else { old }.to_owned();
-    let (mut pair, first) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let (mut pair, first) = Pair::launch(sandbox, router().config(text))?;
     pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     let load = TrafficLoad::start(&pair, 10)?;
     pair.wait_for_replication(load.session_count())?;
@@ -93,8 +85,6 @@ fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result
     );
     load.wait_until_flowing()?;
     pair.wait_until_ready()?;
-    pair.power_off(first)?;
-    pair.wait_until_active(first.other())?;
-    load.wait_until_flowing()?;
+    pair.fail_under(&load, first, Fault::PowerCut)?;
     load.stop_and_verify()
 }

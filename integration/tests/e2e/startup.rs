@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, api, wait};
+use integration::{Pair, api, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
@@ -14,8 +14,8 @@ use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{WITNESS_ADDRESS, ip_prefix};
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(members_start_without_their_ha_devices),
@@ -63,8 +63,7 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
         (NODE_B, "ha1", ip_prefix(Side::B.direct_ha_address(), 30)),
         (Member::Witness, "ha0", ip_prefix(WITNESS_ADDRESS, 24)),
     ] {
-        pair.host(member)
-            .apply(&[NetChange::Address(device, address)])?;
+        pair.host(member).add_address(device, address)?;
     }
     pair.start(NODE_B)?;
     ensure!(pair.wait_until_ready()? == Side::A, "the role has moved");
@@ -79,15 +78,11 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn failed_first_start_closes_the_ports_that_carry_no_login(sandbox: &Sandbox) -> Result<()> {
-    let edit = |_: &str, text: &str| text.replace("wan0", "wan9");
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_config(|text| text.replace("wan0", "wan9"));
+    let mut pair = Pair::build(sandbox, spec)?;
     let address = std::net::Ipv4Addr::new(192, 0, 2, 99);
     pair.host(NODE_A)
-        .apply(&[NetChange::Address("lan0", ip_prefix(address, 24))])?;
+        .add_address("lan0", ip_prefix(address, 24))?;
     let listener = integration::sockets::listen_tcp(pair.host(NODE_A), address.into())?;
     let _login = integration::sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     for (member, arp_ignore) in [(NODE_A, "0\n"), (NODE_B, "8\n")] {
@@ -108,11 +103,7 @@ fn restarted_node_waits_for_the_old_process_to_release_lock_and_port(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const LOCK_AND_PORT_RELEASE_DELAY: Duration = Duration::from_millis(1_500);
-    let files = PairOptions {
-        quorum_mode: QuorumMode::SingleNode,
-        ..PairOptions::default()
-    };
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let (mut pair, _) = Pair::launch(sandbox, router().quorum(QuorumMode::SingleNode))?;
     pair.kill(NODE_A)?;
     // The test holds the lock and the port, as a process does that the kernel is slow to end.
     let lock = File::open(pair.member_dir(NODE_A).join("data/process.lock"))?;

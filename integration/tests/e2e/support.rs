@@ -5,9 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, wait};
+use lab::observe::HaView;
+use lab::sandbox::Sandbox;
+use lab::site::{RouterSpec, Site, SiteSpec, Traffic, scenario};
+use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
+
+use crate::router;
 
 /// The port of the echo protocol (RFC 862).
 pub(crate) const ECHO_PORT: u16 = 7;
@@ -113,6 +119,43 @@ impl TrafficLoad {
     }
 }
 
+impl Traffic for TrafficLoad {
+    /// The status of the node that has taken over.
+    type Impact = HaView;
+
+    fn wait_until_replicated(&self, site: &mut Site) -> Result<()> {
+        site.wait_for_replication(self.session_count()).map(drop)
+    }
+
+    fn wait_until_recovered(&self, site: &mut Site, failed: Side, _: u64) -> Result<HaView> {
+        let view = site.wait_until_active(failed.other())?;
+        self.wait_until_flowing().map(|()| view)
+    }
+}
+
+/// A scenario with a [`TrafficLoad`].
+pub(crate) struct UnderLoad {
+    site: SiteSpec,
+    connections: u32,
+}
+
+pub(crate) fn under_load(site: impl Into<SiteSpec>, connections: u32) -> UnderLoad {
+    let site = site.into();
+    UnderLoad { site, connections }
+}
+
+impl UnderLoad {
+    /// Runs `script` with the pair, its active side and the load, once both nodes have the load's sessions.
+    pub(crate) fn run(
+        self,
+        sandbox: &Sandbox,
+        script: impl FnOnce(&mut Pair, Side, TrafficLoad) -> Result<()>,
+    ) -> Result<()> {
+        let start_load = |pair: &Pair| TrafficLoad::start(pair, self.connections);
+        scenario::run(&mut Pair::build(sandbox, self.site)?, start_load, script)
+    }
+}
+
 /// Settings for [`Pair::commit_settings`] that add a user with a secret.
 pub(crate) const API_USER_SETTINGS: &[&str] = &[
     "access-management role reading capability config-read",
@@ -122,11 +165,7 @@ pub(crate) const API_USER_SETTINGS: &[&str] = &[
     "access-management api-key reader key-hash sha256:36b25be79ab228d4616570f70a8298442d5a6b0b8a018d5324989f475ac43887",
 ];
 
-/// Edits `node.toml` to disable link checks, for tests of other ways to detect a dead port.
-pub(crate) fn without_link_checks(name: &str, text: &str) -> String {
-    if name == "node.toml" {
-        format!("unchecked-devices = [\"lan0\", \"wan0\"]\n{text}")
-    } else {
-        text.to_owned()
-    }
+/// The default router without link checks, for tests of other ways to detect a dead port.
+pub(crate) fn router_without_link_checks() -> RouterSpec {
+    router().node_keys("unchecked-devices = [\"lan0\", \"wan0\"]")
 }

@@ -7,21 +7,21 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, LanOrWan};
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use lab::traffic::BfdSpeaker;
 use runtime::Clock;
 use serde_json::Value;
-use web_server::WebServer;
 
-use crate::TANDEM_BINARY;
-use crate::support::{TrafficLoad, without_link_checks};
+use crate::router;
+use crate::support::{TrafficLoad, router_without_link_checks};
+use web_server::WebServer;
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_tracked_neighbours_causes_a_failover),
@@ -47,11 +47,7 @@ const BFD_INTERVAL: Duration = Duration::from_millis(250);
 /// Starts a pair, then commits tracking of the server's IPv4 and IPv6 addresses. Link checks are off, so only tracking
 /// detects dead ports.
 fn start_pair_tracking_the_server(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let files = PairOptions {
-        rewrite_generated_file: &without_link_checks,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let (pair, active) = Pair::launch(sandbox, router_without_link_checks())?;
     let group = "config authority router pair redundancy-group pair";
     let text = format!(
         "{}{group} track {SERVER} weight 60\n{group} track {SERVER_V6} weight 60\n",
@@ -70,7 +66,7 @@ fn start_pair_tracking_the_server(sandbox: &Sandbox) -> Result<(Pair, Side)> {
 fn tracked_tcp_service_is_reached_only_while_it_accepts_connections(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let load = TrafficLoad::start(&pair, 5)?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = format!(
@@ -104,7 +100,7 @@ fn tracked_tcp_service_is_reached_only_while_it_accepts_connections(
 /// Checks that an HTTP 503 response to the active node's health check causes a failover, although the server still
 /// accepts connections.
 fn failing_http_check_on_the_active_node_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let server = WebServer::start(&pair.network.server)?;
     let lines = [SERVER.to_string(), SERVER_V6.to_string()].map(|address| {
         let track = format!("config authority router pair redundancy-group pair track {address}");
@@ -147,9 +143,8 @@ fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()>
     let (mut pair, active) = start_pair_tracking_the_server(sandbox)?;
     let load = TrafficLoad::start(&pair, 20)?;
     pair.wait_for_replication(load.session_count())?;
-    let wan = pair.network.node(active).wan.clone();
 
-    pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
+    pair.cut_link(active, LanOrWan::Wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     let group = wait_for_tracked_neighbors_state(&pair, active, "lost")?;
@@ -161,7 +156,7 @@ fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()>
     let back = pair.run_cli(active.other(), &["request", "ha", "switchover"])?;
     back.expect_exit(5, &["does not reach tracked neighbours", "--force"])?;
 
-    pair.network.restore(active, &wan)?;
+    pair.restore_link(active, LanOrWan::Wan)?;
     wait_for_tracked_neighbors_state(&pair, active, "reached")?;
     pair.wait_for_ha_verdict(active.other(), "protected")?;
     pair.expect_no_failover(active.other(), Duration::from_secs(1))?;
@@ -171,7 +166,7 @@ fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()>
 /// Checks that the active node fails over when it loses a tracked host behind the gateway, although the gateway still
 /// answers both nodes.
 fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     pair.network.server.apply(&[
         NetChange::Up("lo"),
         NetChange::Address("lo", ip_prefix(REMOTE_HOST, 32)),
@@ -207,7 +202,7 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
 
 /// Checks that a tracked neighbour counts as lost while its BFD session is down, although it still answers ARP.
 fn tracked_neighbour_state_follows_its_bfd_session(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let gateway = BfdSpeaker::start(&pair.network.server, BFD_INTERVAL, Clock::start())?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = pair.running_config(active)?;
@@ -284,8 +279,7 @@ fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox)
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed"])?;
     pair.wait_for_ha_verdict(active, "degraded")?;
-    let wan = pair.network.node(standby).wan.clone();
-    pair.network.cut(standby, &wan, LinkFault::SilentDrop)?;
+    pair.cut_link(standby, LanOrWan::Wan, LinkFault::SilentDrop)?;
     wait::until_true("the standby to have lost all three", || {
         let reply = pair.show(standby, "redundancy-groups")?;
         let tracked = reply.pointer("/groups/0/tracked").and_then(Value::as_array);
@@ -304,7 +298,7 @@ fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox)
 }
 
 fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let revert = "config authority router pair redundancy-group pair revert";
     let text = format!(
         "{}{revert} policy when-ready\n{revert} hold-time 2\n",
@@ -317,11 +311,8 @@ fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) 
     let load = TrafficLoad::start(&pair, 20)?;
     pair.wait_for_replication(load.session_count())?;
 
-    pair.power_off(Side::A)?;
-    pair.wait_until_active(Side::B)?;
-    load.wait_until_flowing()?;
-    pair.network.restore_all_node_links(Side::A)?;
-    pair.start(Member::Node(Side::A))?;
+    pair.fail_under(&load, Side::A, Fault::PowerCut)?;
+    pair.power_on(Side::A)?;
     pair.wait_until_active(Side::A)?;
     load.wait_until_flowing()?;
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::sockets::connect_client_to_server;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart),
@@ -26,14 +26,7 @@ fn start_with_unconfirmed_commit(
     sandbox: &Sandbox,
     quorum_mode: QuorumMode,
 ) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            quorum_mode,
-            ..PairOptions::default()
-        },
-    )?;
+    let (pair, active) = Pair::launch(sandbox, router().quorum(quorum_mode))?;
     let commit = format!("commit confirmed {}s", CONFIRM_TIMEOUT.as_secs());
     pair.run_cli(
         active,

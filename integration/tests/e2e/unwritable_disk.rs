@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, TestFileSystem, api, show, wait};
+use integration::{Pair, TestFileSystem, api, show, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(node_with_sled_starts_and_forwards_on_a_read_only_disk),
@@ -59,16 +59,10 @@ fn data_dir(pair: &Pair, side: Side) -> PathBuf {
 /// Starts a pair without a witness on the storage engine `store`. Also returns the small file system that holds node
 /// a's data.
 fn start_pair_with_store(sandbox: &Sandbox, store: &str) -> Result<(Pair, TestFileSystem)> {
-    let edit = |name: &str, text: &str| match name {
-        "node.toml" => format!("store = \"{store}\"\n{text}"),
-        _ => text.to_owned(),
-    };
-    let files = PairOptions {
-        quorum_mode: QuorumMode::Freeze,
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let spec = router()
+        .quorum(QuorumMode::Freeze)
+        .node_keys(&format!("store = \"{store}\""));
+    let mut pair = Pair::build(sandbox, spec)?;
     let disk = TestFileSystem::mount(&data_dir(&pair, Side::A))?;
     pair.start(NODE_A)?;
     pair.start(NODE_B)?;

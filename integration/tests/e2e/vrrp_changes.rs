@@ -1,24 +1,22 @@
 //! VRRP settings and members that change at commit, trunks, and interfaces without per-node addresses.
 
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
-use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
-use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
+use integration::sockets::{check_two_way_bulk_transfer, connect_hosts};
+use integration::{Pair, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::VlanTrunk;
-use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{NetChange, UnknownUnicastPolicy};
+use lab::host::UnknownUnicastPolicy;
 use lab::link::{LinkFault, PortConfig};
 use lab::sandbox::Sandbox;
-use lab::topology::RedundancyGroupLayout;
-use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, ip_prefix, ipv4_default_route_prefix};
+use lab::site::{Fault, HostSpec, LanOrWan};
+use lab::topology::pair_witness::SERVER;
+use lab::topology::{RedundancyGroupLayout, Side};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
@@ -37,21 +35,14 @@ const DMZ_CONFIG: &str = "D dmz interface-name dmz0
     D dmz network-interface dmz address 2001:db8:3::1 prefix-length 64";
 
 fn start_pair_with_dmz(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
-            ..PairOptions::default()
-        },
-    )?;
+    let spec = router().vrrp_interval_ms(VRRP_INTERVAL_WITHOUT_HA_LINK_MS);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     add_dmz_devices(&pair)?;
     Ok((pair, active))
 }
 
 fn add_dmz_devices(pair: &Pair) -> Result<()> {
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
-    pair.network.switch.add_bridge("dmz")?;
     for side in Side::BOTH {
         pair.network.switch.connect(
             &pair.network.node(side).host,
@@ -172,11 +163,7 @@ fn uplink_without_per_node_addresses_fails_over_with_its_group(sandbox: &Sandbox
         Ok(string_field(&pair.show(active.other(), "ha")?, "verdict") == "protected")
     })?;
     pair.wait_for_replication(load.session_count())?;
-    pair.network.cut(
-        active,
-        &pair.network.node(active).wan,
-        LinkFault::CarrierLoss,
-    )?;
+    pair.cut_link(active, LanOrWan::Wan, LinkFault::CarrierLoss)?;
     pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
@@ -184,15 +171,12 @@ fn uplink_without_per_node_addresses_fails_over_with_its_group(sandbox: &Sandbox
 
 fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair_with_dmz(sandbox)?;
-    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[200])?;
-    let host = trunk.create_host_in_vlan(&pair.network.switch, "tagged", 200)?;
-    host.apply(&[
-        NetChange::Address("lan0", ip_prefix(Ipv4Addr::new(198, 19, 200, 100), 24)),
-        NetChange::Route {
-            to: ipv4_default_route_prefix(),
-            via: [198, 19, 200, 1].into(),
-        },
-    ])?;
+    let _trunk = VlanTrunk::new(&pair.network.switch, "lan", &[200])?;
+    let host = HostSpec::new("tagged")
+        .port("lan-200", "lan0")
+        .address("198.19.200.100/24")
+        .gateway("198.19.200.1");
+    let host = pair.add_host(&host)?;
     // The host must learn the new active node's MAC address from a tagged announcement.
     host.set_sysctl("ipv4.neigh.lan0.delay_first_probe_time", "600")?;
     let mut lines: Vec<_> = (1..=200).map(|vlan| format!("D lan network-interface v{vlan} vlan {vlan}\nD lan network-interface v{vlan} address 198.19.{vlan}.1 prefix-length 24")).collect();
@@ -220,29 +204,17 @@ fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result
         ensure!((answering.len(), with_bfd.count()) == (3, 2), "{groups:?}");
         Ok(Some(()))
     })?;
-    let listener = listen_tcp(&pair.network.server, SERVER.into())?;
-    let mut client = connect_tcp(&host, listener.local_addr()?)?;
-    let (mut server, _) = listener.accept()?;
-    server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    let (mut client, mut server, _) = connect_hosts(&host, &pair.network.server, SERVER.into())?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     pair.wait_for_replication(1)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            group_layout: RedundancyGroupLayout::PerInterface,
-            ..PairOptions::default()
-        },
-    )?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    let spec = router().groups(RedundancyGroupLayout::PerInterface);
+    let mut pair = Pair::build(sandbox, spec)?;
+    pair.start_members()?;
     for (side, device) in [(Side::B, "lan0"), (Side::A, "wan0")] {
         wait_for_virtual_routers(&pair, side, 2, |it| {
             is_backup_with_adverts(it) && string_field(it, "device") == device

@@ -72,8 +72,7 @@ fn websocket_session_resumes_if_one_node_fails_and_starts_anew_if_both_fail(
                 == Some(0))
         })?;
         follower.expect_session_resumed_on(&pair, side.other(), revision)?;
-        pair.network.restore_all_node_links(side)?;
-        pair.start(Member::Node(side))?;
+        pair.power_on(side)?;
         pair.wait_until_ready()?;
     }
     check_new_session_after_full_restart(&mut pair, &mut follower)?;

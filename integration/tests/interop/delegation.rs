@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field};
-use integration::sockets::{bind_udp, connect_udp, expect_no_datagram, listen_tcp};
+use integration::sockets::{Connection, bind_udp, connect_udp, expect_no_datagram, listen_tcp};
 use integration::wait;
 use ipnet::Ipv6Net;
 use lab::cluster::Member;
@@ -24,8 +24,7 @@ use crate::gateway::local_services::wait_for_output;
 use crate::gateway::run_on_host;
 use crate::providers::ipv6::{Ipv6ProviderOptions, UplinkAddressing};
 use site::{
-    Connection, DUAL_STACK, GUEST, INTERNET_HOST, STAFF, Site, address_in, host_in, prefix,
-    wait_for_address,
+    DUAL_STACK, GUEST, INTERNET_HOST, STAFF, Site, address_in, host_in, prefix, wait_for_address,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -57,7 +56,7 @@ exit
 
 fn hosts_renumber_and_the_guest_vlan_stays_isolated(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::start(sandbox, NEGATED_RULE_AND_FORWARD)?;
-    let epoch = site.pair.ha_status(site.active)?.epoch;
+    let epoch = site.pair.ha_status(site.pair.active)?.epoch;
     let server = listen_tcp(site.isp(), SERVER.into())?;
     let mut ipv4 = Connection::open(&site.staff, server.local_addr()?, &server)?;
     wait_for_advertisement(&site.guest, "Router lifetime : 0 ")?;
@@ -72,17 +71,17 @@ fn hosts_renumber_and_the_guest_vlan_stays_isolated(sandbox: &Sandbox) -> Result
         old.into_iter().try_for_each(expect_reset)?;
         check_old_prefix_is_withdrawn(site)?;
         ensure!(
-            site.pair.ha_status(site.active)?.epoch == epoch,
+            site.pair.ha_status(site.pair.active)?.epoch == epoch,
             "the role has moved"
         );
 
         // The node that takes over has never advertised the old prefix.
-        let standby = Member::Node(site.active.other());
+        let standby = Member::Node(site.pair.active.other());
         site.pair.kill(standby)?;
         site.pair.start(standby)?;
         let active = site.pair.wait_until_ready()?;
         site.pair.power_off(active)?;
-        site.active = active.other();
+        site.pair.active = active.other();
         new.iter_mut().try_for_each(Connection::check)?;
         check_old_prefix_is_withdrawn(site)?;
         check_services(site, NEW_PREFIX).map(drop)
@@ -122,7 +121,7 @@ fn while_guest_sends_to_staff(
     })?;
     for reason in ["inner-destination", "stale-prefix"] {
         ensure!(
-            site.pair.drop_count(site.active, reason)? > 0,
+            site.pair.drop_count(site.pair.active, reason)? > 0,
             "no {reason}"
         );
     }
@@ -148,16 +147,16 @@ fn check_services(site: &Site, prefix: Ipv6Net) -> Result<Vec<Connection>> {
     let server = listen_tcp(&site.guest, host_in(prefix, GUEST).into())?;
     Connection::open(&site.staff, server.local_addr()?, &server)?;
     let unassigned = connect_udp(&site.staff, (host_in(prefix, 9), 9).into())?;
-    let before = site.pair.drop_count(site.active, "no-route")?;
+    let before = site.pair.drop_count(site.pair.active, "no-route")?;
     unassigned.send(b"x")?;
     wait::until_true("a drop in the unassigned part", || {
-        Ok(site.pair.drop_count(site.active, "no-route")? > before)
+        Ok(site.pair.drop_count(site.pair.active, "no-route")? > before)
     })?;
     Ok(connections)
 }
 
 fn uplink_address(site: &Site) -> Result<Ipv6Addr> {
-    let reply = site.pair.show(site.active, "uplinks")?;
+    let reply = site.pair.show(site.pair.active, "uplinks")?;
     let mut addresses = array_field(&reply, "uplinks")
         .iter()
         .flat_map(|it| array_field(it, "addresses"));
@@ -236,7 +235,8 @@ fn second_uplink_translates_to_its_own_prefix(sandbox: &Sandbox) -> Result<()> {
     let mut renumbered = site.connect_to_internet(&site.cable, NEW_PREFIX)?;
     by_second.into_iter().try_for_each(expect_reset)?;
     site.pair.wait_for_replication(2)?;
-    site.pair.power_off(site.active)?;
+    let active = site.pair.active;
+    site.pair.power_off(active)?;
     renumbered.iter_mut().try_for_each(Connection::check)
 }
 
@@ -303,8 +303,9 @@ fn hosts_follow_a_small_prefix_a_silent_gateway_and_an_expired_lease(
     connection.check()?;
 
     provider.stop_dhcp();
+    let active = site.pair.active;
     site.pair
-        .expect_no_failover(site.active, Duration::from_secs(LIFETIME_S.into()))?;
+        .expect_no_failover(active, Duration::from_secs(LIFETIME_S.into()))?;
     wait_for_no_default_route(&site.staff)?;
     provider.change_prefix(site.isp(), NEW_PREFIX)?;
     provider.wait_for_delegation()?;
@@ -326,7 +327,7 @@ fn subnet_is_changed_and_removed_under_traffic(sandbox: &Sandbox) -> Result<()> 
     let mut staff = guests.remove(0);
     let commit = |old: &str, new: &str| {
         site.pair
-            .commit(site.active, &DUAL_STACK.replace(old, new))?
+            .commit(site.pair.active, &DUAL_STACK.replace(old, new))?
             .expect_exit(0, &[])
     };
     let wait_until_deprecated = |id| {
@@ -344,7 +345,8 @@ fn subnet_is_changed_and_removed_under_traffic(sandbox: &Sandbox) -> Result<()> 
     commit(ipv6, "address 198.19.30.1 prefix-length 24")?;
     wait_until_deprecated(255)?;
     wait_for_no_default_route(&site.guest)?;
+    let active = site.pair.active;
     site.pair
-        .expect_no_failover(site.active, Duration::from_secs(1))?;
+        .expect_no_failover(active, Duration::from_secs(1))?;
     staff.check()
 }

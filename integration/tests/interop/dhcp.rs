@@ -14,14 +14,13 @@ mod server;
 mod storage;
 mod uplink;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use integration::Pair;
 use integration::reply::string_field;
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 
 use self::client::{
@@ -69,7 +68,8 @@ use self::uplink::{
     wan_dhcp_client_follows_a_kea_server_to_another_subnet,
     wan_dhcp_client_follows_an_isc_dhcpd_server_to_another_subnet,
 };
-use crate::TANDEM_BINARY;
+use crate::gateway::mirrored_config;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
@@ -102,99 +102,28 @@ pub(crate) const CASES: &[Case] = &[
     case!(pair_with_lost_lease_files_renews_old_leases_without_duplicates),
 ];
 
-const ALL_MEMBERS: [Member; 3] = [
-    Member::Node(Side::A),
-    Member::Node(Side::B),
-    Member::Witness,
-];
-
-const BASE_CONFIG: &str = "\
-name lab
-tenant lan name lan
-service internet address 0.0.0.0/0
-service internet access-policy lan permission allow
-router pair service-route internet service-name internet
-router pair service-route internet use-learned-routes true
-DEVICE lan interface-name lan0
-DEVICE lan vrrp enabled true
-DEVICE lan vrrp vrid 10
-DEVICE lan vrrp advertisement-interval 250
-DEVICE wan interface-name wan0
-DEVICE wan vrrp enabled true
-DEVICE wan vrrp vrid 20
-DEVICE wan vrrp advertisement-interval 250
-LAN tenant lan
-LAN address 192.0.2.1 prefix-length 24
-LAN address 192.0.2.1 utility-ip-address 192.0.2.2
-WAN source-nat true
-router pair node b mirror a
-router pair node b device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3
-";
-
-/// The base configuration followed by `lines`, with `SERVER`, `LAN`, `WAN` and `DEVICE` expanded to configuration
-/// paths.
+/// The base configuration followed by `lines`, in which `SERVER` also stands for the path of the DHCP server.
 fn base_config_with_lines(lines: &str) -> String {
-    let text: String = BASE_CONFIG
-        .lines()
-        .chain(lines.lines())
-        .flat_map(|line| ["config authority ", line, "\n"])
-        .collect();
-    text.replace("SERVER", "LAN address 192.0.2.1 host-service dhcp-server")
-        .replace("LAN", "DEVICE lan network-interface lan")
-        .replace("WAN", "DEVICE wan network-interface wan")
-        .replace("DEVICE", "router pair node a device-interface")
+    let route = "router pair service-route internet service-name internet\n\
+                 router pair service-route internet use-learned-routes true\n";
+    let lines = lines.replace("SERVER", "LAN address 192.0.2.1 host-service dhcp-server");
+    mirrored_config(&[route, &lines].concat())
 }
 
 fn start_pair(sandbox: &Sandbox, lines: &str) -> Result<(Pair, Side)> {
-    let mut pair = prepare_pair(sandbox, lines, "")?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
-    Ok((pair, active))
-}
-
-/// Starts all members, without waiting for them.
-fn start_members(pair: &mut Pair) -> Result<()> {
-    ALL_MEMBERS.into_iter().try_for_each(|it| pair.start(it))
-}
-
-/// The binary under test.
-fn binary_under_test() -> String {
-    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM_BINARY.to_owned())
+    Pair::launch(sandbox, router().config(&base_config_with_lines(lines)))
 }
 
 /// Prepares a pair with the additional configuration `lines`, and the additional `keys` in each node's `node.toml`.
 fn prepare_pair(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
-    let edit = |name: &str, text: &str| match name {
-        "site.conf" => base_config_with_lines(lines),
-        "node.toml" if text.contains("configuration =") => [keys, text].concat(),
-        _ => text.to_owned(),
-    };
-    Pair::build_without_starting(
-        sandbox,
-        &binary_under_test(),
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )
+    let spec = router().config(&base_config_with_lines(lines));
+    Pair::build(sandbox, spec.node_keys(keys))
 }
 
 /// Creates the host `name` on `bridge`, and starts dhclient on it.
 fn add_dhcp_client(pair: &Pair, bridge: &str, name: &str) -> Result<(Dhclient, Host)> {
-    let host = Host::new(name)?;
-    pair.network
-        .switch
-        .connect(&host, PortConfig::new(bridge, "lan0"))?;
+    let host = pair.add_host(&HostSpec::new(name).port(bridge, "lan0"))?;
     Ok((Dhclient::start(&host, "lan0", pair.directory())?, host))
-}
-
-/// Waits until the JSON of a node's `view` contains `text`.
-fn wait_for_show_text(pair: &Pair, side: Side, view: &str, text: &str) -> Result<()> {
-    wait::until_true(text, || {
-        let reply = pair.show(side, view)?.to_string();
-        ensure!(reply.contains(text), "{reply}");
-        Ok(true)
-    })
 }
 
 /// The addresses in a node's list of leases.

@@ -4,14 +4,14 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 use integration::reply::{array_field, string_field};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(commands_suggested_by_doctor_repair_device_faults),
@@ -113,7 +113,7 @@ fn suggested_fix(report: &Value, start: &str) -> Result<String> {
 }
 
 fn commands_suggested_by_doctor_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build(sandbox, router())?;
     for (fault, finding) in [
         ("ip link set lan0 down", "error devices lan0 is down"),
         (
@@ -146,15 +146,12 @@ fn doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied(
 ) -> Result<()> {
     const KERNEL_IP_ENABLED_FINDING: &str = "warning closed-ports lan0 is open";
     const KERNEL_IP_AT_BOOT_FINDING: &str = "warning closed-ports open from boot";
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build(sandbox, router())?;
     let before = doctor_report(&pair, "")?;
     suggested_fix(&before, KERNEL_IP_ENABLED_FINDING)?;
     ensure!(suggested_fix(&before, KERNEL_IP_AT_BOOT_FINDING)?.starts_with("start the node"));
 
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    pair.wait_until_ready()?;
+    pair.start_and_wait()?;
     pair.terminate(Member::Node(Side::A))?;
     let rebooted = doctor_report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
     suggested_fix(&rebooted, KERNEL_IP_ENABLED_FINDING)?;
@@ -165,7 +162,7 @@ fn doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied(
 }
 
 fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build(sandbox, router())?;
     let healthy = doctor_report(&pair, "")?;
     ensure!(suggested_fix(&healthy, "error").is_err(), "{healthy}");
     suggested_fix(&healthy, "skipped virtual-mac")?;
@@ -180,7 +177,7 @@ fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     let expect = |finding| {
         wait::until(finding, || {
             suggested_fix(&doctor_report(&pair, "")?, finding).map(Some)
@@ -207,7 +204,7 @@ fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()>
 }
 
 fn a_running_pair_reports_a_filter_of_source_addresses(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     let rules = "nft add table bridge host; add chain bridge host in { type filter hook prerouting priority 0; }; \
                  add rule bridge host in ether saddr 00:00:5e:00:01:14 drop";
     crate::gateway::run_on_host(pair.network.switch.host(), rules)?;

@@ -28,7 +28,7 @@ use recipe::{
     NAME_SERVER, answer_http_request, code_block, overwrite_record, start_named, wait_for_record,
 };
 use rig::{
-    hook_from_setup_output, prepare_pair, reconnect, run_setup, start_members, wait_for_last_line,
+    hook_from_setup_output, prepare_pair, reconnect, run_setup, wait_for_last_line,
     wait_for_uplink, wait_until_hook_alarm_clears,
 };
 
@@ -73,7 +73,7 @@ fn name_follows_a_dhcp_lease_through_a_server_outage_and_a_takeover(
         start_dnsmasq(&pair.network.server, home, &options)
     };
     let (named, mut provider) = (start_named(&pair, home)?, lease(&pair, "203.0.113.50")?);
-    let active = start_members(&mut pair)?;
+    let active = pair.start_and_wait()?;
     wait_for_record(&pair, "203.0.113.50")?;
     reconnect(&pair, active.other(), (1, "active node"))?;
     let role_changes = fs::read_to_string(home.join("log"))?;
@@ -99,12 +99,7 @@ fn name_follows_a_dhcp_lease_through_a_server_outage_and_a_takeover(
         fs::read_to_string(home.join("log"))? == role_changes,
         "a role hook ran for an address"
     );
-    wait::until_true("the event", || {
-        Ok(pair
-            .show(active.other(), "events")?
-            .to_string()
-            .contains("uplink wan has 203.0.113.52/24"))
-    })?;
+    pair.wait_for_show_text(active.other(), "events", "uplink wan has 203.0.113.52/24")?;
 
     overwrite_record(&pair, home)?;
     pair.power_off(active)?;
@@ -146,7 +141,7 @@ fn name_follows_the_uplink_in_use_and_is_restored_after_two_active_nodes(
         )
     };
     change_probe_address(&pair, "add")?;
-    let active = start_members(&mut pair)?;
+    let active = pair.start_and_wait()?;
     wait_for_record(&pair, "203.0.113.1")?;
     wait_for_last_line(&home.join("log"), "backup 198.51.100.2")?;
     reconnect(&pair, active, (1, "has pppoe, ipv6-client or dhcp v4"))?;
@@ -211,7 +206,7 @@ fn hooks_follow_a_pppoe_address_and_a_delegated_prefix(sandbox: &Sandbox) -> Res
     let mut options = Ipv6ProviderOptions::new("2001:db8:100::/56".parse()?);
     options.addressing = UplinkAddressing::LinkLocalOnly;
     let mut ipv6 = Ipv6Provider::start(&pair.network.server, SESSION_DEVICE, home, options)?;
-    let active = start_members(&mut pair)?;
+    let active = pair.start_and_wait()?;
     wait_for_last_line(&home.join("log"), "203.0.113.1 2001:db8:100::/56")?;
 
     provider.set_client_address(Ipv4Addr::new(198, 51, 100, 2))?;
@@ -286,7 +281,7 @@ fn hung_address_hook_delays_no_role_hook_and_ends_with_the_active_role(
     );
     let hooks = hung + &logging_hook(sandbox, "role = 'standby'", "$TANDEM_NODE");
     let mut pair = prepare_pair(sandbox, "", &hooks)?;
-    let first = start_members(&mut pair)?;
+    let first = pair.start_and_wait()?;
     let is_running = |side: Side| {
         let file = fs::File::open(home.join(format!("lock-{}", side.name())));
         file.is_ok_and(|it| Flock::lock(it, FlockArg::LockExclusiveNonblock).is_err())

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
@@ -25,7 +25,7 @@ use self::hosts::{ProbeHosts, ProbeOutcome};
 use self::probe::{Probe, ProbeGenerator};
 use self::random::Random;
 use self::rules::{MatchField, RuleList};
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("ten_rule_lists_match_nftables", |it| {
@@ -45,19 +45,8 @@ const RATE_LIMIT_REFILL_TIME: Duration = Duration::from_millis(100);
 const PROBE_BURSTS_PER_RULE_LIST: usize = 4;
 
 fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
-    let files = PairOptions {
-        quorum_mode: QuorumMode::SingleNode,
-        rewrite_generated_file: &|name, text| {
-            if name == "site.conf" {
-                BASE_CONFIG
-            } else {
-                text
-            }
-            .to_owned()
-        },
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().quorum(QuorumMode::SingleNode).config(BASE_CONFIG);
+    let mut pair = Pair::build(sandbox, spec)?;
     let network = PairNetwork::build()?;
     let mut both = FirewallComparison {
         linux: ProbeHosts::attach(&network)?,

@@ -5,17 +5,18 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
 use integration::frr::Frr;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::LanOrWan;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6)];
 
@@ -40,13 +41,13 @@ fn bfd_session_endpoints() -> Result<[(IpAddr, IpAddr); BFD_SESSION_COUNT]> {
 }
 
 fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let server = &pair.network.server;
     server.apply(&[
         NetChange::Up("lo"),
         NetChange::Address("lo", ip_prefix(REMOTE_HOST, 32)),
     ])?;
-    server.apply(&[NetChange::Address("lo", ip_prefix(REMOTE_HOST_V6, 128))])?;
+    server.add_address("lo", ip_prefix(REMOTE_HOST_V6, 128))?;
     // With BFD configured, tracking must not depend on ping.
     server.set_sysctl("ipv4.icmp_echo_ignore_all", "1")?;
     let gateway = Frr::start(server, pair.directory(), "bfdd", &bfdd_config()?)?;
@@ -87,10 +88,9 @@ fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result
     })?;
 
     // A link silently drops frames: both ends detect it, and the role moves.
-    let wan = pair.network.node(active).wan.clone();
-    pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
+    pair.cut_link(active, LanOrWan::Wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
-    pair.network.restore(active, &wan)?;
+    pair.restore_link(active, LanOrWan::Wan)?;
     wait_for_all_bfd_sessions(&gateway, "all sessions to be up again", |peer| {
         peer.get("status") == Some(&"up".into())
     })?;

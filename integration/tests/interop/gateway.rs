@@ -25,7 +25,38 @@ use anyhow::{Context, Result, ensure};
 use integration::reply::string_field;
 use integration::{Pair, packages, wait};
 use lab::host::Host;
+use lab::site::authority_config;
 use lab::topology::Side;
+
+const MIRRORED_CONFIG: &str = "\
+name lab
+tenant lan name lan
+service internet address 0.0.0.0/0
+service internet access-policy lan permission allow
+DEVICE lan interface-name lan0
+DEVICE lan vrrp enabled true
+DEVICE lan vrrp vrid 10
+DEVICE lan vrrp advertisement-interval 250
+DEVICE wan interface-name wan0
+DEVICE wan vrrp enabled true
+DEVICE wan vrrp vrid 20
+DEVICE wan vrrp advertisement-interval 250
+LAN tenant lan
+LAN address 192.0.2.1 prefix-length 24
+LAN address 192.0.2.1 utility-ip-address 192.0.2.2
+WAN source-nat true
+router pair node b mirror a
+router pair node b device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3
+";
+
+/// A configuration without routes or WAN addresses, in which node b mirrors node a, followed by `lines`. In those, `LAN`,
+/// `WAN` and `DEVICE` stand for paths of node a.
+pub(crate) fn mirrored_config(lines: &str) -> String {
+    authority_config(&[MIRRORED_CONFIG, lines].concat())
+        .replace("LAN", "DEVICE lan network-interface lan")
+        .replace("WAN", "DEVICE wan network-interface wan")
+        .replace("DEVICE", "router pair node a device-interface")
+}
 
 /// Runs a command line in `host`, without a shell, and returns its output.
 pub(crate) fn run_on_host(host: &Host, line: &str) -> Result<String> {
@@ -55,12 +86,4 @@ fn wait_for_failed_check(pair: &Pair, check: &str) -> Result<()> {
         pair.wait_for_alarm(side, check)?;
     }
     Ok(())
-}
-
-/// Returns the `text` of the member file `name`, with `fast-path` set to `mode` if the file is a node's `node.toml`.
-pub(crate) fn with_fast_path(mode: &str, name: &str, text: &str) -> String {
-    if name == "node.toml" && text.contains("configuration =") {
-        return format!("fast-path = \"{mode}\"\n{text}");
-    }
-    text.to_owned()
 }

@@ -5,10 +5,8 @@ mod clients;
 mod logins;
 mod snmp;
 
-use std::process::Command;
-
-use anyhow::{Result, ensure};
-use integration::Pair;
+use anyhow::Result;
+use integration::{Pair, STATIC_UPLINK_SETUP};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -22,7 +20,7 @@ use self::snmp::{
     a_missing_killed_or_hung_snmpd_is_reported_and_restarted,
     snmp_serves_each_node_read_only_to_allowed_pollers,
 };
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_host_with_many_small_flows_ranks_first_on_both_nodes),
@@ -34,20 +32,13 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_missing_killed_or_hung_snmpd_is_reported_and_restarted).mark_as_slow(),
 ];
 
-const SETUP: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 \
-    --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --output -";
 const LAN: &str = "router pair node a device-interface lan network-interface lan";
 
 /// Starts a protected pair, and returns it with its active side.
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let output = Command::new(TANDEM_BINARY)
-        .args(SETUP.split(' '))
-        .output()?;
-    ensure!(output.status.success(), "{output:?}");
     // The slower timer keeps the role in place on a loaded machine.
-    let site = String::from_utf8(output.stdout)?.replace("interval 100", "interval 500");
-    let edit = |name: &str, text: &str| if name == "site.conf" { &site } else { text }.to_owned();
-    let mut pair = Pair::bootstrap_with_edited_files(sandbox, TANDEM_BINARY, &edit)?;
+    let spec = router().setup(STATIC_UPLINK_SETUP).vrrp_interval_ms(500);
+    let mut pair = Pair::bootstrap(sandbox, spec)?;
     pair.join_second_node()?;
     let active = pair.wait_until_ready()?;
     Ok((pair, active))

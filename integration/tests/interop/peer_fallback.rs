@@ -4,6 +4,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::sockets::connect_hosts;
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -75,9 +76,8 @@ fn router_uses_its_peers_uplink_while_its_own_is_down(sandbox: &Sandbox) -> Resu
     let uplink = &network.node(Side::A).wan;
     network.cut(Side::A, uplink, LinkFault::CarrierLoss)?;
     wait_until_server_sees(&client, &server, Side::B)?;
-    let listener = sockets::listen_tcp(&network.server, SERVER.into())?;
-    let mut client_end = sockets::connect_tcp(&network.client, listener.local_addr()?)?;
-    let (mut server_end, source) = listener.accept()?;
+    let (mut client_end, mut server_end, source) =
+        connect_hosts(&network.client, &network.server, SERVER.into())?;
     ensure!(
         source.ip() == IpAddr::from(Side::B.wan_address()),
         "{source}"

@@ -6,22 +6,23 @@ use std::net::IpAddr;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::Pair;
 use integration::capture::Capture;
 use integration::packages::find_program;
+use integration::reply::u64_field;
 use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
     udp_round_trip,
 };
-use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6, WAN_ADDRESS};
-use other_router::{Keepalived, Vrrpd};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
+use other_router::{Keepalived, Vrrpd};
 
 pub(crate) const CASES: &[Case] = &[
     case!(tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings),
@@ -89,17 +90,14 @@ const TSHARK_BAD_FRAME_FILTER: &str = "_ws.malformed || _ws.expert.severity >= 0
     vrrp.checksum.status == 0 || ip.checksum.status == 0 || icmpv6.checksum.status == 0";
 
 fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build(sandbox, router())?;
     let capture = Capture::start(
         &pair.network.client,
         "lan0",
         CAPTURE_FILTER,
         pair.directory(),
     )?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     for address in [SERVER.into(), SERVER_V6.into()] {
         let server = bind_udp(&pair.network.server, address)?;
         let client = connect_udp(&pair.network.client, server.local_addr()?)?;
@@ -118,7 +116,7 @@ fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox)
 }
 
 fn interfaces_with_native_xdp_receive_through_af_xdp(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = start_with_xdp_links(sandbox)?;
+    let (pair, active) = Pair::launch(sandbox, router().site().xdp_redirect())?;
     let reply = pair.show(active, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("there are interfaces")?;
@@ -172,7 +170,7 @@ fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
     let slow: u64 = processors
         .into_iter()
         .flatten()
-        .map(|it| json_u64_or_zero(it, "forwarded"))
+        .map(|it| u64_field(it, "forwarded"))
         .sum();
 
     ensure!((slow < UDP_ROUND_TRIPS) == has_program, "{reply}");
@@ -193,7 +191,7 @@ fn generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -
 }
 
 fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = start_with_xdp_links(sandbox)?;
+    let (pair, active) = Pair::launch(sandbox, router().site().xdp_redirect())?;
     // Only XDP needs the change, and it needs root.
     let has_xdp = pair
         .show(active, "interfaces")?
@@ -214,42 +212,13 @@ fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()
     Ok(())
 }
 
-/// Starts a pair on links for which `auto` chooses XDP. Also returns the active side.
-fn start_with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.network.enable_xdp_redirect()?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
-    Ok((pair, active))
-}
-
 /// Starts a pair whose LAN devices refuse native XDP because of a jumbo MTU. Also returns the active side.
 fn start_with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
-    let edit = |name: &str, text: &str| {
-        if name == "node.toml" && !text.contains("node = \"witness\"") {
-            format!("fast-path = \"{fast_path}\"\n{text}")
-        } else {
-            text.to_owned()
-        }
-    };
-    let files = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build(sandbox, router().fast_path(fast_path))?;
     for side in Side::BOTH {
         let lan = &pair.network.node(side).lan;
         pair.network.switch.allow_jumbo_frames(lan)?;
     }
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     Ok((pair, active))
-}
-
-fn json_u64_or_zero(object: &Value, name: &str) -> u64 {
-    object.get(name).and_then(Value::as_u64).unwrap_or(0)
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
 use integration::routes::{REMOTE_HOST, REMOTE_HOST_V6, RouteProbe};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -23,11 +23,11 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
-use restarts::Takeover;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::router;
+use provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
+use restarts::Takeover;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
@@ -172,30 +172,13 @@ fn start_with_provider(
 ) -> Result<(Pair, Side, ProviderRouter)> {
     let mut pair = build_pair_with_routing(sandbox, lines)?;
     let provider = ProviderRouter::start(&pair, software, protocols)?;
-    let active = start_members(&mut pair)?;
+    let active = pair.start_and_wait()?;
     Ok((pair, active, provider))
 }
 
 fn build_pair_with_routing(sandbox: &Sandbox, lines: &[&str]) -> Result<Pair> {
     let more = expand_config_abbreviations(&format!("I router-id 203.0.113.1{}", lines.concat()));
-    let edit =
-        |name: &str, text: &str| text.to_owned() + if name == "site.conf" { &more } else { "" };
-    Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )
-}
-
-/// Starts the nodes and the witness, and returns the active side.
-fn start_members(pair: &mut Pair) -> Result<Side> {
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    pair.wait_until_ready()
+    Pair::build(sandbox, router().more_config(&more))
 }
 
 fn last_stale_route_removal(reply: &Value) -> Result<&Value> {
@@ -277,8 +260,7 @@ fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()
             "{lost} are lost, and {beside} on the connected subnet"
         );
     }
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_for_same_routes()
 }
 

@@ -58,7 +58,6 @@ use fairness::{
     guest_flooding_all_router_services_does_not_affect_other_hosts,
     other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover,
 };
-pub(crate) use machine::tandem_command;
 pub(crate) use remote_site::{REMOTE_SITE_HOST, RemoteSite};
 use run::SiteRun;
 use schedule::FaultSchedule;
@@ -84,7 +83,7 @@ use scripted::{
 };
 use soak::{soak_of_the_broadband_site, soak_of_the_extended_site};
 pub(crate) use timeline::{elapsed_since, log_event};
-pub(crate) use topology::{Dnsmasq, HOST_DEVICE, connect_to_bridge, new_host};
+pub(crate) use topology::{Dnsmasq, HOST_DEVICE, host_on};
 use upgrade::{
     upgrade_from_5876670c_keeps_connections_and_leases,
     upgrade_from_dae33d6f_keeps_connections_and_leases,

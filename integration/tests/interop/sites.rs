@@ -25,7 +25,7 @@ use join::{
     set_up_routers_join_a_hub_and_one_leaves_under_traffic,
 };
 use layout::{HubForm, RecoveryMode, SitesSpec};
-pub(crate) use router::Router;
+pub(crate) use router::{Router, router_host, single_node_router};
 use run::SitesRun;
 use scripted::{
     a_second_uplink_follows_its_carrier_nat_to_a_new_address,

@@ -79,8 +79,7 @@ pub fn run(args: &DemoArgs) -> ExitCode {
 fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let router =
-        RouterSpec::new(sandbox.current_executable()).vrrp_interval_ms(args.advertisement_interval);
+    let router = RouterSpec::new(sandbox.program()).vrrp_interval_ms(args.advertisement_interval);
     let mut site = build_site(router, args.topology, sandbox, &progress)?;
     let start_traffic =
         |site: &Site| TrafficLoad::start(&site.network, args.connections, clock, &progress);

@@ -71,7 +71,7 @@ pub fn run(args: &ObserveArgs) -> ExitCode {
 fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let router = RouterSpec::new(sandbox.current_executable());
+    let router = RouterSpec::new(sandbox.program());
     let mut site = build_site(router, Deployment::DualNode, sandbox, &progress)?;
     site.start_and_wait()?;
     progress.print_step("starting Prometheus, which scrapes both nodes each second");

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use ipnet::IpNet;
+use rtnetlink::packet_route::address::AddressHeaderFlags;
 use rtnetlink::packet_route::link::{InfoBridge, InfoData, InfoVeth};
 use rtnetlink::packet_route::route::RouteScope;
 use rtnetlink::{
@@ -177,11 +178,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
             execute_request(change, handle.link().set_port(message.build()).execute()).await
         }
         NetChange::LeaveBridge(device) => set(link(device)?.nocontroller()).await,
-        NetChange::Address(device, address) => {
-            let (addr, length) = (address.addr(), address.prefix_len());
-            let request = handle.address().add_ip(device_index(device)?, addr, length);
-            execute_request(change, request.execute()).await
-        }
+        NetChange::Address(device, address) => add_address(handle, change, device, *address).await,
         NetChange::Route { to, via } => add_route(handle, change, *to, *via).await,
         NetChange::DeviceRoute(device, to) => add_device_route(handle, change, device, *to).await,
         NetChange::AddBridge(name) => {
@@ -215,6 +212,21 @@ fn with_veth_end<T>(message: LinkMessageBuilder<T>, end: &VethEnd<'_>) -> LinkMe
         Some(mac) => numbered.address(mac.0.to_vec()),
         None => numbered,
     }
+}
+
+async fn add_address(
+    handle: &Handle,
+    change: &NetChange<'_>,
+    device: &str,
+    address: IpNet,
+) -> Result<(), ChangeError> {
+    let (addr, length) = (address.addr(), address.prefix_len());
+    let mut request = handle.address().add_ip(device_index(device)?, addr, length);
+    if addr.is_ipv6() {
+        // Even with duplicate address detection off, a new address is briefly tentative and cannot be bound.
+        request.message_mut().header.flags |= AddressHeaderFlags::NoDad;
+    }
+    execute_request(change, request.execute()).await
 }
 
 async fn add_route(

@@ -228,6 +228,15 @@ impl Site {
         Ok(host.build_on(&self.network.switch)?)
     }
 
+    /// Connects `device` of both nodes of the built site to a further `segment`.
+    pub fn add_segment(&self, segment: &str, device: &str) -> Result<()> {
+        for side in Side::BOTH {
+            let port = HostSpec::new(side.name()).port(segment, device);
+            port.extend(&self.node(side).host, &self.network.switch)?;
+        }
+        Ok(())
+    }
+
     /// The parent of all members' directories.
     pub fn directory(&self) -> &Path {
         &self.directory

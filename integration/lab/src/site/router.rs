@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -89,7 +90,7 @@ impl RouterSpec {
     /// Makes `node` the only member. It needs no HA network.
     pub fn standalone(mut self, node: &str) -> Self {
         self.only_node = Some(node.to_owned());
-        self
+        self.quorum(QuorumMode::SingleNode)
     }
 
     /// Replaces all timers and other options.
@@ -107,6 +108,12 @@ impl RouterSpec {
     /// Sets the advertisement interval in the lab's configuration, or in the output of [`RouterSpec::setup`].
     pub fn vrrp_interval_ms(mut self, interval_ms: u16) -> Self {
         self.options.vrrp_interval_ms = interval_ms;
+        self
+    }
+
+    /// Sets the Raft election timeout of every member.
+    pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.options.election_timeout_ms = timeout.as_millis().try_into().ok();
         self
     }
 
@@ -284,10 +291,7 @@ impl RouterSpec {
     }
 
     fn member_tables(&self) -> String {
-        let members = match self.only_node {
-            Some(_) => QuorumMode::SingleNode.members(),
-            None => self.options.quorum_mode.members(),
-        };
+        let members = self.options.quorum_mode.members();
         let by_id = [
             Member::Node(Side::A),
             Member::Node(Side::B),

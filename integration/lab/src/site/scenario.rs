@@ -1,7 +1,5 @@
 //! Runs a scenario: starts a site and its traffic, injects faults, and reports the nodes' state after a failure.
 
-use std::borrow::BorrowMut;
-
 use anyhow::Result;
 use nix::sys::signal::Signal;
 
@@ -64,27 +62,27 @@ pub trait Traffic {
 
 /// Starts the members of `site`, and then the traffic. Once its sessions are replicated, runs `script` as
 /// [`supervise`] does, with the active side and the traffic.
-pub fn run<S: BorrowMut<Site>, T: Traffic, R>(
+pub fn run<S: AsMut<Site>, T: Traffic, R>(
     site: &mut S,
     start_traffic: impl FnOnce(&S) -> Result<T>,
     script: impl FnOnce(&mut S, Side, T) -> Result<R>,
 ) -> Result<R> {
     supervise(site, |site| {
-        let active = as_site(site).start_and_wait()?;
+        let active = site.as_mut().start_and_wait()?;
         let traffic = start_traffic(site)?;
-        traffic.wait_until_replicated(as_site(site))?;
+        traffic.wait_until_replicated(site.as_mut())?;
         script(site, active, traffic)
     })
 }
 
 /// Runs `script`, and then checks that no member has exited by itself. After a failure, prints the state of each
 /// running node to standard error. The sandbox adds the logs.
-pub fn supervise<S: BorrowMut<Site>, R>(
+pub fn supervise<S: AsMut<Site>, R>(
     site: &mut S,
     script: impl FnOnce(&mut S) -> Result<R>,
 ) -> Result<R> {
     let result = script(site);
-    let site = as_site(site);
+    let site = site.as_mut();
     let result = result.and_then(|value| site.check_running().map(|()| value));
     if result.is_err() {
         // A suspended node answers no query.
@@ -97,8 +95,10 @@ pub fn supervise<S: BorrowMut<Site>, R>(
     result
 }
 
-fn as_site<S: BorrowMut<Site>>(site: &mut S) -> &mut Site {
-    site.borrow_mut()
+impl AsMut<Self> for Site {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
 }
 
 impl Site {

@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context, Result, ensure};
-use integration::flows::authority_config;
 use integration::reply::{array_field, string_field, u64_field};
 use integration::{Pair, wait};
-use lab::host::{Host, NetChange};
+use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::authority_config;
 use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
 use serde_json::Value;
@@ -207,10 +207,7 @@ impl DestinationSockets {
         ] {
             for address in addresses {
                 let ip: IpAddr = address.parse()?;
-                host.apply(&[NetChange::Address(
-                    device,
-                    ip_prefix(ip, if ip.is_ipv4() { 24 } else { 64 }),
-                )])?;
+                host.add_address(device, ip_prefix(ip, if ip.is_ipv4() { 24 } else { 64 }))?;
                 for local in DESTINATION_PORTS.map(|port| SocketAddr::new(ip, port)) {
                     let tcp = wait::until("the address", || {
                         Ok(Some(host.run(|| TcpListener::bind(local))??))

@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 use integration::consensus::CliOutput;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::{QuorumMode, Side};
 
 use super::commits::{send_last_lines_and_wait, start_shell};
-use super::{TANDEM_BINARY, run_shell, text_at_pointer};
+use super::{run_shell, text_at_pointer};
+use crate::router;
 
 const EXIT_REFUSED: i32 = 1;
 const EXIT_NOT_PERMITTED: i32 = 4;
@@ -31,7 +32,7 @@ fn wait_for_revision(pair: &Pair, side: Side, wanted: u64) -> Result<()> {
 }
 
 pub(crate) fn only_a_confirm_of_its_revision_keeps_a_timed_commit(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, side) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, side) = Pair::launch(sandbox, router())?;
     let late = start_shell(
         &pair,
         side,
@@ -72,11 +73,7 @@ pub(crate) fn only_a_confirm_of_its_revision_keeps_a_timed_commit(sandbox: &Sand
 }
 
 pub(crate) fn rollbacks_revive_no_password_even_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    let options = PairOptions {
-        quorum_mode: QuorumMode::Freeze,
-        ..PairOptions::default()
-    };
-    let (mut pair, side) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    let (mut pair, side) = Pair::launch(sandbox, router().quorum(QuorumMode::Freeze))?;
     let set_password = |pair: &Pair, password: &str, commit: &str| {
         let lines = format!(
             "set password ann\n{password}\n{password}\nconfig authority tenant {password}\n{commit}\n"
@@ -118,7 +115,7 @@ pub(crate) fn rollbacks_revive_no_password_even_without_a_quorum(sandbox: &Sandb
 pub(crate) fn comments_survive_edits_and_an_unchanged_file_makes_no_revision(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, side) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, side) = Pair::launch(sandbox, router())?;
     let rule = "config authority firewall rule 10";
     let text = pair.running_config(side)?
         + &format!("# Ticket 4711\n{rule} destination 198.51.100.8\n{rule} action drop\n");
@@ -153,7 +150,7 @@ pub(crate) fn comments_survive_edits_and_an_unchanged_file_makes_no_revision(
 pub(crate) fn lost_reply_and_a_twin_commit_get_their_true_outcomes(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, side) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, side) = Pair::launch(sandbox, router())?;
     let (file, proxy) = (
         pair.directory().join("twin.conf"),
         pair.directory().join("lossy.sock"),

@@ -5,12 +5,13 @@ use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use integration::consensus::CliOutput;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
+use super::{run_shell, show_rows, text_at_pointer};
+use crate::router;
 
 const EXIT_REFUSED: i32 = 1;
 const EXIT_NOT_PERMITTED: i32 = 4;
@@ -46,7 +47,7 @@ pub(super) fn send_last_lines_and_wait(mut child: Child, lines: &str) -> Result<
 pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, _) = Pair::launch(sandbox, router())?;
     let edit = |side: Side, name: &str| -> Result<Child> {
         let file = pair.directory().join(name);
         let lines = format!(
@@ -147,7 +148,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
 pub(crate) fn unconfirmed_commit_is_rolled_back_by_the_surviving_node(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let (dies, left) = (active.other(), active);
     run_shell(
         &pair,
@@ -197,7 +198,7 @@ pub(crate) fn unconfirmed_commit_is_rolled_back_by_the_surviving_node(
 pub(crate) fn commits_stay_atomic_when_a_node_is_killed_during_200_commits(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let lines = |numbers: std::ops::Range<u32>| -> String {
         let one = |n| {
             format!(
@@ -252,7 +253,7 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const CANARY_SECRET: &str = "canary-canary-canary-canary";
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, _) = Pair::launch(sandbox, router())?;
     let lines = format!(
         "create api-key watch\nset password ann\n{CANARY_SECRET}\n{CANARY_SECRET}\nconfig authority\npassword-policy deny 2\nsecurity s key 1 secret {CANARY_SECRET}\n\
          access-management\nrole tenants capability config-write\nrole tenants resource /authority/tenant\nexit\nuser ann role tenants\nexit\n\

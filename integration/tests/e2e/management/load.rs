@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, sockets, wait};
+use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -15,7 +15,8 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::monitoring::SHOW_UTILIZATION_DETAIL;
-use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
+use super::{run_shell, show_rows, text_at_pointer};
+use crate::router;
 
 /// The length of both the alarm's trigger window and its clear window.
 const ALARM_RAISE_AND_CLEAR_DELAY_MS: i64 = 5_000;
@@ -27,11 +28,7 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     sandbox: &Sandbox,
 ) -> Result<()> {
     // Advertise slowly: both cores will be busy, and this test is not about failover.
-    let files = PairOptions {
-        vrrp_interval_ms: 1_000,
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let (mut pair, active) = Pair::launch(sandbox, router().vrrp_interval_ms(1_000))?;
     // The thresholds are the defaults, 85 and 70 %.
     let lines = [
         "config authority router pair node a session-setup-scaling false",
@@ -191,7 +188,7 @@ pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
     /// The rate of the test UDP stream: 100 packets of 1,250 bytes per second.
     const BITS_PER_SECOND: f64 = 1e6;
     const PACKET_INTERVAL: Duration = Duration::from_millis(10);
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let [stream, single] =
         [(); 2].map(|()| sockets::connect_udp(&pair.network.client, server.local_addr()?));
@@ -256,11 +253,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
     /// Client ports that use more than 90 % of the 64,512 NAT ports.
     const CLIENT_PORTS: std::ops::Range<u16> = 2_000..62_000;
     const SESSIONS_PER_BATCH: usize = 200;
-    let files = PairOptions {
-        vrrp_interval_ms: 1_000,
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let (mut pair, active) = Pair::launch(sandbox, router().vrrp_interval_ms(1_000))?;
     let lasting = [
         "config authority session-type any",
         "transport udp",

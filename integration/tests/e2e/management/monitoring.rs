@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, sockets, wait};
-use lab::cluster::Member;
+use integration::{Pair, sockets, wait};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
 use types::stat::{Metric, MetricFamily};
 
-use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
+use super::{run_shell, show_rows, text_at_pointer};
+use crate::router;
 
 pub(crate) const SHOW_UTILIZATION_DETAIL: &str =
     "show system utilization session-processors detail";
@@ -20,7 +21,7 @@ pub(crate) const SHOW_UTILIZATION_DETAIL: &str =
 pub(crate) fn example_monitoring_commands_print_the_expected_format(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let typed: Vec<_> = include_str!("seed.txt").lines().collect();
     run_shell(&pair, active, &typed)?.expect_exit(0, &["Configuration 2 is committed"])?;
     pair.wait_for_same_config()?;
@@ -160,7 +161,7 @@ fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
 pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_return(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, first) = Pair::launch(sandbox, router())?;
     let second = first.other();
     let lines = [
         "config authority router pair system metrics retention short interval 1s",
@@ -219,8 +220,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
     })?;
 
     let (before, _) = history(&pair, first, first)?;
-    pair.power_off(first)?;
-    pair.wait_until_active(second)?;
+    pair.fail_over(first, Fault::PowerCut)?;
     let (copy, _) = history(&pair, second, first)?;
     ensure!(
         copy.len() + 4 >= before.len() && !copy.is_empty(),
@@ -260,8 +260,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         Ok(lagging(&pair)? == [true; 2])
     })?;
 
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_until_ready()?;
     wait::until_true("no lag", || Ok(lagging(&pair)? == [false; 2]))?;
     let (meanwhile, _) = history(&pair, second, second)?;

@@ -3,12 +3,13 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
-use crate::support::TrafficLoad;
+use super::{run_shell, show_rows, text_at_pointer};
+use crate::router;
+use crate::support::under_load;
 
 fn wait_for_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
     wait::until_true("one event for each commit", || {
@@ -26,7 +27,7 @@ fn wait_for_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
 pub(crate) fn commit_reports_both_nodes_as_applied_and_logs_one_event(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, _) = Pair::launch(sandbox, router())?;
     for (turn, side) in Side::BOTH.repeat(2).into_iter().enumerate() {
         run_shell(
             &pair,
@@ -51,7 +52,7 @@ pub(crate) fn commit_reports_both_nodes_as_applied_and_logs_one_event(
 pub(crate) fn switchover_is_reported_with_zero_outage_on_both_nodes(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, first) = Pair::launch(sandbox, router())?;
     let outage_us = |pair: &Pair, side: Side| {
         wait::until("a takeover with an outage", || {
             let takeovers = show_rows(pair, side, "ha", "failovers")?;
@@ -82,37 +83,36 @@ pub(crate) fn switchover_is_reported_with_zero_outage_on_both_nodes(
 pub(crate) fn shell_accepts_pasted_prompts_and_validate_counts_affected_sessions(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let traffic = TrafficLoad::start(&pair, 4)?;
-    pair.wait_for_replication(traffic.session_count())?;
-    let lines = [
-        "admin@a.pair# SHOW System utilization detail ROWS All | COUNT",
-        "admin@a.pair# Config Authority Service Web",
-        "*admin@a.pair (service[name=Web])# ADDRESS 0.0.0.0/0",
-        "address ::/0",
-        "access-policy lan permission ALLOW",
-        "transport TCP port-range 1-2",
-        "end-port 65535",
-        "description \"all ports\"",
-        "validate",
-        "config authority service Web access-policy lan permission Deny",
-        "VALIDATE",
-    ];
-    let printed = run_shell(&pair, active, &lines)?;
-    printed.expect_exit(
-        0,
-        &[
-            "service Web transport tcp port-range 1 end-port 65535",
-            "Sessions: 4 of ",
-            "will stall",
-            "will end",
-        ],
-    )?;
-    traffic.stop_and_verify()
+    under_load(router(), 4).run(sandbox, |pair, active, traffic| {
+        let lines = [
+            "admin@a.pair# SHOW System utilization detail ROWS All | COUNT",
+            "admin@a.pair# Config Authority Service Web",
+            "*admin@a.pair (service[name=Web])# ADDRESS 0.0.0.0/0",
+            "address ::/0",
+            "access-policy lan permission ALLOW",
+            "transport TCP port-range 1-2",
+            "end-port 65535",
+            "description \"all ports\"",
+            "validate",
+            "config authority service Web access-policy lan permission Deny",
+            "VALIDATE",
+        ];
+        let printed = run_shell(pair, active, &lines)?;
+        printed.expect_exit(
+            0,
+            &[
+                "service Web transport tcp port-range 1 end-port 65535",
+                "Sessions: 4 of ",
+                "will stall",
+                "will end",
+            ],
+        )?;
+        traffic.stop_and_verify()
+    })
 }
 
 pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let mut text = pair.running_config(active)? + "config authority service large\nenabled false\n";
     for host in 0..0xffff {
         writeln!(
@@ -129,7 +129,7 @@ pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbo
 }
 
 pub(super) fn control_characters_of_comments_are_escaped(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let text = pair.config_with_tenant("late")? + "# before\u{1b}[2J\u{9b}1m\u{7}after\n";
     pair.commit(active, &text)?.expect_success("is committed")?;
     for command in [

@@ -1,22 +1,19 @@
 //! A pair with the dual-stack example, its provider, and a Linux host in each VLAN.
 
-use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::Ipv6Addr;
 
-use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
-use integration::{Pair, PairOptions, wait};
+use anyhow::{Result, ensure};
+use integration::Pair;
+use integration::sockets::{Connection, listen_tcp};
 use ipnet::Ipv6Net;
-use lab::VlanTrunk;
-use lab::cluster::Member;
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
-use lab::topology::Side;
+use lab::site::HostSpec;
 
-use crate::TANDEM_BINARY;
 use crate::gateway::local_services::wait_for_output;
 use crate::gateway::run_on_host;
 use crate::providers::ipv6::{Ipv6Provider, Ipv6ProviderOptions};
+use crate::router;
 
 pub(super) const DUAL_STACK: &str =
     include_str!("../../../../proto/config/examples/dual-stack.conf");
@@ -40,59 +37,45 @@ pub(super) fn host_in(prefix: Ipv6Net, subnet_id: u16) -> Ipv6Addr {
 
 pub(super) struct Site {
     pub(super) pair: Pair,
-    pub(super) active: Side,
+
     pub(super) staff: Host,
     pub(super) guest: Host,
     /// The host for a second provider, on `wan1`.
     pub(super) cable: Host,
-    _trunk: VlanTrunk,
 }
 
 impl Site {
     /// Starts the pair with the configuration `more` added. No provider runs yet.
     pub(super) fn start(sandbox: &Sandbox, more: &str) -> Result<Self> {
-        let edit = |name: &str, text: &str| match name {
-            "site.conf" => [DUAL_STACK, more].concat(),
-            _ => text.to_owned(),
+        let autoconfigured = |name, segment| {
+            HostSpec::new(name)
+                .port(segment, "lan0")
+                .sysctl("ipv6.conf.lan0.accept_ra", "1")
+                .sysctl("ipv6.conf.lan0.router_solicitations", "-1")
         };
-        let mut pair = Pair::build_without_starting(
-            sandbox,
-            TANDEM_BINARY,
-            PairOptions {
-                rewrite_generated_file: &edit,
-                ..PairOptions::default()
-            },
-        )?;
-        let (switch, cable) = (&pair.network.switch, Host::new("cable")?);
-        switch.add_bridge("cable")?;
-        switch.connect(&cable, PortConfig::new("cable", "wan0"))?;
-        for side in Side::BOTH {
-            switch.connect(
-                pair.host(Member::Node(side)),
-                PortConfig::new("cable", "wan1"),
-            )?;
-        }
-        let trunk = VlanTrunk::new(switch, "lan", &[10, 30])?;
-        let staff = trunk.create_host_in_vlan(switch, "staff", 10)?;
-        let guest = trunk.create_host_in_vlan(switch, "guest", 30)?;
+        let staff = autoconfigured("staff", "lan-10")
+            .address("192.0.2.80/24")
+            .gateway("192.0.2.1");
+        let site = router()
+            .config(DUAL_STACK)
+            .more_config(more)
+            .site()
+            .vlans(&[10, 30])
+            .segment("cable", "wan1")
+            .host(HostSpec::new("cable").port("cable", "wan0"))
+            .host(staff)
+            .host(autoconfigured("guest", "lan-30"));
+        let mut pair = Pair::build(sandbox, site)?;
+        let (staff, guest) = (pair.named_host("staff")?, pair.named_host("guest")?);
         for host in [&staff, &guest] {
-            host.set_sysctl("ipv6.conf.lan0.accept_ra", "1")?;
-            host.set_sysctl("ipv6.conf.lan0.router_solicitations", "-1")?;
             run_on_host(host, "ip token set ::80 dev lan0")?;
         }
-        run_on_host(&staff, "ip address add 192.0.2.80/24 dev lan0")?;
-        run_on_host(&staff, "ip route add default via 192.0.2.1")?;
-        for member in Member::ALL {
-            pair.start(member)?;
-        }
-        let active = pair.wait_until_ready()?;
+        pair.start_and_wait()?;
         Ok(Self {
+            cable: pair.named_host("cable")?,
             pair,
-            active,
             staff,
             guest,
-            cable,
-            _trunk: trunk,
         })
     }
 
@@ -148,27 +131,4 @@ pub(super) fn wait_for_address(host: &Host, address: Ipv6Addr) -> Result<()> {
         &format!("{address}/"),
     )?;
     wait_for_output(host, "ip -6 route show default", "via fe80:").map(drop)
-}
-
-pub(super) struct Connection {
-    pub(super) client: TcpStream,
-    server: TcpStream,
-}
-
-impl Connection {
-    pub(super) fn open(from: &Host, to: SocketAddr, listener: &TcpListener) -> Result<Self> {
-        let client = wait::until(&format!("{} to reach {to}", from.name()), || {
-            connect_tcp(from, to).map(Some)
-        })?;
-        let (server, _) = listener.accept()?;
-        server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        let mut connection = Self { client, server };
-        connection.check()?;
-        Ok(connection)
-    }
-
-    pub(super) fn check(&mut self) -> Result<()> {
-        check_two_way_bulk_transfer(&mut self.client, &mut self.server)
-            .with_context(|| format!("{:?}", self.client))
-    }
 }

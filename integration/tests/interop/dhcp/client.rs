@@ -12,7 +12,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
-use super::{base_config_with_lines, prepare_pair, start_members, start_pair, wait_for_show_text};
+use super::{base_config_with_lines, prepare_pair, start_pair};
 use crate::gateway::run_on_host;
 
 pub(super) const DHCP_UPLINK_CONFIG: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
@@ -38,8 +38,8 @@ pub(super) fn connect_via_wan_lease(
     side: Side,
     last: u8,
 ) -> Result<(TcpStream, TcpStream)> {
-    wait_for_show_text(pair, side, "dhcp", &format!("203.0.113.{last}/24"))?;
-    wait_for_show_text(pair, side, "fib", "0.0.0.0/0")?;
+    pair.wait_for_show_text(side, "dhcp", &format!("203.0.113.{last}/24"))?;
+    pair.wait_for_show_text(side, "fib", "0.0.0.0/0")?;
     let (mut client, mut server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     ensure!(server.peer_addr()?.ip() == Ipv4Addr::new(203, 0, 113, last));
     check_two_way_bulk_transfer(&mut client, &mut server)?;
@@ -49,8 +49,7 @@ pub(super) fn connect_via_wan_lease(
 pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandbox) -> Result<()> {
     let mut pair = prepare_pair(sandbox, DHCP_UPLINK_CONFIG, "")?;
     let provider = start_wan_dhcp_server(&pair, 50)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let standby = active.other();
     let (mut client, mut server) = connect_via_wan_lease(&pair, active, 50)?;
     wait_for_dns_answer(
@@ -70,8 +69,8 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
     pair.wait_until_active(standby)?;
     connect_via_wan_lease(&pair, standby, 50)?;
     let _provider = start_wan_dhcp_server(&pair, 50)?;
-    wait_for_show_text(&pair, standby, "dhcp", r#""state":"bound""#)?;
-    wait_for_show_text(&pair, standby, "ha", r#""config_revision":1"#)
+    pair.wait_for_show_text(standby, "dhcp", r#""state":"bound""#)?;
+    pair.wait_for_show_text(standby, "ha", r#""config_revision":1"#)
 }
 
 pub(super) fn nat_address_of_the_gateway_of_an_infinite_lease_raises_an_alarm(
@@ -84,10 +83,9 @@ pub(super) fn nat_address_of_the_gateway_of_an_infinite_lease_raises_an_alarm(
     let mut pair = prepare_pair(sandbox, &lines, "")?;
     let options = "--port=0 --dhcp-range=203.0.113.50,203.0.113.50,infinite";
     let _provider = start_dnsmasq(&pair.network.server, pair.directory(), options)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     pair.wait_for_alarm(active, "dhcp-nat-conflict")?;
-    wait_for_show_text(&pair, active, "ha", "NAT address 203.0.113.10 is a gateway")?;
+    pair.wait_for_show_text(active, "ha", "NAT address 203.0.113.10 is a gateway")?;
     pair.wait_for_ha_verdict(active, "degraded")?;
     pair.run_cli(active, &["show", "dhcp"])?
         .expect_exit(0, &["never"])?;
@@ -115,8 +113,8 @@ pub(super) fn a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied(
         ),
     )?;
     let provider = start_wan_dhcp_server(&pair, 50)?;
-    wait_for_show_text(&pair, active, "dhcp", "overlaps 203.0.113.128/25")?;
-    wait_for_show_text(&pair, active, "ha", "wan has no DHCP lease")?;
+    pair.wait_for_show_text(active, "dhcp", "overlaps 203.0.113.128/25")?;
+    pair.wait_for_show_text(active, "ha", "wan has no DHCP lease")?;
     let by_next_hop = base_config_with_lines(DHCP_UPLINK_CONFIG)
         .replace("use-learned-routes true", "next-hop a wan interface wan");
     pair.commit(active, &by_next_hop)?;
@@ -124,5 +122,5 @@ pub(super) fn a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied(
     drop(provider);
     let _provider = start_wan_dhcp_server(&pair, 51)?;
     connect_via_wan_lease(&pair, active, 51)?;
-    wait_for_show_text(&pair, active.other(), "dhcp", "203.0.113.51/24")
+    pair.wait_for_show_text(active.other(), "dhcp", "203.0.113.51/24")
 }

@@ -1,7 +1,6 @@
 //! Cases in which wall clocks are wrong, or the standby's copy of the WAN lease expires.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::check_two_way_bulk_transfer;
@@ -12,47 +11,15 @@ use lab::topology::Side;
 
 use super::client::{DHCP_UPLINK_CONFIG, connect_via_wan_lease, start_wan_dhcp_server};
 use super::server::POOL_CONFIG;
-use super::{add_dhcp_client, binary_under_test, prepare_pair, wait_for_show_text};
+use super::{add_dhcp_client, prepare_pair};
 
 const SECONDS_PER_HOUR: i64 = 3_600;
-
-/// Sets the error of a node's wall clock. A running node sees it within a second.
-pub(super) fn set_clock_offset(pair: &Pair, side: Side, seconds: i64) -> Result<()> {
-    let home = pair.member_dir(Member::Node(side));
-    fs::write(home.join("faketime.next"), format!("{seconds:+}\n"))?;
-    Ok(fs::rename(
-        home.join("faketime.next"),
-        home.join("faketime"),
-    )?)
-}
-
-/// Starts a node under libfaketime, with its wall clock `seconds` ahead.
-pub(super) fn start_node_with_offset(pair: &mut Pair, side: Side, seconds: i64) -> Result<()> {
-    let library = format!(
-        "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-        std::env::consts::ARCH
-    );
-    ensure!(fs::exists(&library)?, "install the package libfaketime");
-    set_clock_offset(pair, side, seconds)?;
-    let mut command = Command::new(binary_under_test());
-    command
-        .env("LD_PRELOAD", library)
-        .env(
-            "FAKETIME_TIMESTAMP_FILE",
-            pair.member_dir(Member::Node(side)).join("faketime"),
-        )
-        .envs(
-            ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
-                .map(|it| (format!("FAKETIME_{it}"), "1")),
-        );
-    pair.start_with_command(Member::Node(side), command)
-}
 
 fn start_all_with_faketime(pair: &mut Pair) -> Result<Side> {
     pair.start(Member::Witness)?;
     Side::BOTH
         .into_iter()
-        .try_for_each(|side| start_node_with_offset(pair, side, 0))?;
+        .try_for_each(|side| pair.start_with_clock_offset(Member::Node(side), 0))?;
     pair.wait_until_ready()
 }
 
@@ -109,8 +76,8 @@ pub(super) fn wall_clock_steps_do_not_change_remaining_lease_times(
         })
     };
     for (ahead, right) in [(active, active.other()), (active.other(), active)] {
-        set_clock_offset(&pair, ahead, 48 * SECONDS_PER_HOUR)?;
-        set_clock_offset(&pair, right, 0)?;
+        pair.set_clock_offset(Member::Node(ahead), 48 * SECONDS_PER_HOUR)?;
+        pair.set_clock_offset(Member::Node(right), 0)?;
         wait_for_two_renewals(&pair)?;
         for side in Side::BOTH {
             has_an_hour(&pair, side, "clients")?;
@@ -121,7 +88,10 @@ pub(super) fn wall_clock_steps_do_not_change_remaining_lease_times(
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     for years in [11, -50, 0] {
         pair.kill(Member::Node(active.other()))?;
-        start_node_with_offset(&mut pair, active.other(), years * 8_766 * SECONDS_PER_HOUR)?;
+        pair.start_with_clock_offset(
+            Member::Node(active.other()),
+            years * 8_766 * SECONDS_PER_HOUR,
+        )?;
         has_an_hour(&pair, active.other(), "clients")?;
         has_an_hour(&pair, active.other(), "leases")?;
     }
@@ -142,15 +112,15 @@ pub(super) fn sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease(
     })?;
     // The standby interprets the two hours as downtime, during which the lease has expired.
     pair.kill(Member::Node(standby))?;
-    start_node_with_offset(&mut pair, standby, 2 * SECONDS_PER_HOUR)?;
+    pair.start_with_clock_offset(Member::Node(standby), 2 * SECONDS_PER_HOUR)?;
     wait::until_true("an expired copy", || {
         Ok(lease_seconds_left(&pair, standby, "clients")? < 0)
     })?;
-    set_clock_offset(&pair, standby, 0)?;
+    pair.set_clock_offset(Member::Node(standby), 0)?;
     pair.wait_until_ready()?;
     pair.wait_for_replication(1)?;
     pair.power_off(active)?;
     let _provider = start_wan_dhcp_server(&pair, 50)?;
-    wait_for_show_text(&pair, standby, "dhcp", r#""state":"bound""#)?;
+    pair.wait_for_show_text(standby, "dhcp", r#""state":"bound""#)?;
     check_two_way_bulk_transfer(&mut client, &mut server)
 }

@@ -13,12 +13,12 @@ use lab::topology::pair_witness::LAN_GATEWAY;
 use nix::sys::signal::{Signal, kill};
 
 use super::client::{DHCP_UPLINK_CONFIG, REMOTE_HOST, start_wan_dhcp_server};
-use super::clocks::start_node_with_offset;
+
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{
     self, DNS_FORWARDER_CONFIG, POOL_CONFIG, check_client_name_resolves, dnsmasq_pid,
 };
-use super::{add_dhcp_client, prepare_pair, start_members, wait_for_show_text};
+use super::{add_dhcp_client, prepare_pair};
 use crate::gateway::run_on_host;
 
 fn dhcp_fault_count(pair: &Pair, side: Side) -> Result<usize> {
@@ -39,8 +39,7 @@ pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
 ) -> Result<()> {
     let mut pair = prepare_pair(sandbox, &[DHCP_UPLINK_CONFIG, POOL_CONFIG].concat(), "")?;
     let provider = start_wan_dhcp_server(&pair, 50)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     wait_for_forwarded_dns_answer(&pair, "first")?;
     drop(provider);
     pair.wait_for_alarm(active, "dns-no-resolver")?;
@@ -107,8 +106,8 @@ pub(super) fn dnsmasq_crash_loop_is_reported_as_one_continuous_fault(
         &key,
     )?;
     let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
-    start_members(&mut pair)?;
-    wait_for_show_text(&pair, Side::A, "dhcp", "DNS is not served")?;
+    pair.start_members()?;
+    pair.wait_for_show_text(Side::A, "dhcp", "DNS is not served")?;
     wait::check_repeatedly_for(Duration::from_secs(10), || {
         ensure!(dhcp_fault_count(&pair, Side::A)? > 0, "the fault cleared");
         Ok(())
@@ -129,20 +128,17 @@ pub(super) fn dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires(
     let mut pair = prepare_pair(sandbox, &[DHCP_UPLINK_CONFIG, second_path].concat(), "")?;
     let (_unused, second) = add_dhcp_client(&pair, "lan", "second")?;
     run_on_host(&second, "ip address add 192.0.2.53/24 dev lan0")?;
-    run_on_host(
-        &second,
-        &format!("ip address add {REMOTE_HOST}/32 dev lan0"),
-    )?;
+    second.add_address("lan0", REMOTE_HOST)?;
     let _resolver = start_dnsmasq(
         &second,
         pair.directory(),
         &format!("--address=/www.example/{REMOTE_HOST}"),
     )?;
-    start_members(&mut pair)?;
-    wait_for_show_text(&pair, Side::A, "dhcp", "has no resolver")?;
+    pair.start_members()?;
+    pair.wait_for_show_text(Side::A, "dhcp", "has no resolver")?;
     let first = start_wan_dhcp_server(&pair, 50)?;
     for side in Side::BOTH {
-        wait_for_show_text(&pair, side, "dhcp", "203.0.113.50/24")?;
+        pair.wait_for_show_text(side, "dhcp", "203.0.113.50/24")?;
     }
     let active = pair.wait_until_ready()?;
     drop(first);
@@ -150,10 +146,10 @@ pub(super) fn dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires(
     // The lease ends during the first power cut, and is already withdrawn at the second.
     for label in ["first", "second"] {
         pair.kill(Member::Node(active))?;
-        start_node_with_offset(&mut pair, active, 7_200)?;
-        wait_for_show_text(&pair, active, "dhcp", "wan has no DHCP lease")?;
+        pair.start_with_clock_offset(Member::Node(active), 7_200)?;
+        pair.wait_for_show_text(active, "dhcp", "wan has no DHCP lease")?;
         wait_for_forwarded_dns_answer(&pair, label)?;
     }
     let _first = start_wan_dhcp_server(&pair, 50)?;
-    wait_for_show_text(&pair, active, "dhcp", r#""state":"bound""#)
+    pair.wait_for_show_text(active, "dhcp", r#""state":"bound""#)
 }

@@ -5,16 +5,16 @@ use std::net::{TcpStream, UdpSocket};
 use anyhow::{Result, ensure};
 use integration::{Pair, reply, wait};
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY};
 
+use super::prepare_pair;
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{
     DNS_FORWARDER_CONFIG, POOL_CONFIG, STATIC_UPLINK_CONFIG, check_client_name_resolves,
 };
-use super::{prepare_pair, start_members, wait_for_show_text};
 use crate::gateway::run_on_host;
 
 const LOCAL_DNS_NAMES_CONFIG: &str = r#"router pair dns domain corp.example server 192.0.2.53
@@ -28,11 +28,11 @@ router pair dns record _smb._tcp.home.example service-target nas.office.example 
 
 /// Creates a host on the LAN with the address 192.0.2.53.
 pub(super) fn add_lan_host(pair: &Pair) -> Result<Host> {
-    let host = Host::new("second")?;
-    let port = PortConfig::new("lan", "lan0");
-    pair.network.switch.connect(&host, port)?;
-    run_on_host(&host, "ip address add 192.0.2.53/24 dev lan0")?;
-    Ok(host)
+    pair.add_host(
+        &HostSpec::new("second")
+            .port("lan", "lan0")
+            .address("192.0.2.53/24"),
+    )
 }
 
 /// Waits until the forwarder answers `query` with the response code `status` and no record.
@@ -66,8 +66,7 @@ pub(super) fn local_names_and_domain_servers_need_no_upstream_resolver(
     let (host, home) = (add_lan_host(&pair)?, pair.directory());
     let directory = start_dnsmasq(&host, home, "--address=/corp.example/192.0.2.54")?;
     let resolver = start_dnsmasq(&pair.network.server, home, "--address=/#/203.0.113.80")?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     check_client_name_resolves(&pair, "desk")?;
     for name in ["www.office.example", "x.nas.office.example"] {
         wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, name, "203.0.113.80")?;
@@ -100,7 +99,7 @@ pub(super) fn local_names_and_domain_servers_need_no_upstream_resolver(
         wait_for_empty_answer(client, query, status)?;
     }
     drop(directory);
-    wait_for_show_text(&pair, active.other(), "dhcp", "(for corp.example)")
+    pair.wait_for_show_text(active.other(), "dhcp", "(for corp.example)")
 }
 
 pub(super) fn one_host_cannot_use_up_the_dns_forwarder(sandbox: &Sandbox) -> Result<()> {
@@ -113,8 +112,7 @@ pub(super) fn one_host_cannot_use_up_the_dns_forwarder(sandbox: &Sandbox) -> Res
     let options = format!("{zones} --local-ttl=600 --dns-forward-max=10000");
     let _resolver = start_dnsmasq(server, pair.directory(), &options)?;
     let other = add_lan_host(&pair)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let greedy = &pair.network.client;
     wait_for_dns_answer(greedy, LAN_GATEWAY, "www.example", "203.0.113.80")?;
 
@@ -152,5 +150,5 @@ pub(super) fn one_host_cannot_use_up_the_dns_forwarder(sandbox: &Sandbox) -> Res
     check_answer(&other, "after.www.example")?;
     check_answer(greedy, "www.example")?;
     pair.wait_for_alarm(active, "host-limit")?;
-    wait_for_show_text(&pair, active, "alarms", &CLIENT.to_string())
+    pair.wait_for_show_text(active, "alarms", &CLIENT.to_string())
 }

@@ -17,7 +17,7 @@ use super::client::DHCP_UPLINK_CONFIG;
 use super::dns::add_lan_host;
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{STATIC_UPLINK_CONFIG, dnsmasq_pid};
-use super::{base_config_with_lines, prepare_pair, start_members, wait_for_show_text};
+use super::{base_config_with_lines, prepare_pair};
 use crate::gateway::run_on_host;
 
 /// The address of every name at the provider's resolvers.
@@ -95,8 +95,7 @@ pub(super) fn commits_of_records_domains_and_resolvers_lose_no_query(
     let server = &pair.network.server;
     run_on_host(server, "ip address add 203.0.113.11/32 dev lo")?;
     let _resolver = start_forking_resolver(&pair)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let (client, is_done) = (&pair.network.client, &AtomicBool::new(false));
     wait_for_dns_answer(client, LAN_GATEWAY, "www.example", &ANSWER.to_string())?;
     let keep_resolving = move |resolve: fn(&[u8]) -> Result<()>, label: &str| {
@@ -160,10 +159,9 @@ router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 192
         "--dhcp-range=203.0.113.50,203.0.113.50 --dhcp-option=6,{leased} --address=/www.example/{ANSWER}"
     );
     let _provider = start_dnsmasq(&pair.network.server, home, &options)?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let usable = r#""resolvers":["198.19.0.1","198.19.0.2","198.51.100.53"]"#;
-    wait_for_show_text(&pair, active, "dhcp", usable)?;
+    pair.wait_for_show_text(active, "dhcp", usable)?;
     let (client, provider) = (&pair.network.client, &pair.network.server);
     for name in ["dc.corp.example", "dc.lab.example"] {
         wait_for_dns_answer(client, LAN_GATEWAY, name, "192.0.2.54")?;
@@ -172,10 +170,7 @@ router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 192
     run_on_host(provider, "ip address add 198.19.0.1/32 dev lo")?;
     wait_for_dns_answer(client, LAN_GATEWAY, "www.example", &ANSWER.to_string())?;
     for (number, live, silent) in [(1, 2, 1), (2, 1, 2)] {
-        run_on_host(
-            provider,
-            &format!("ip address add 198.19.0.{live}/32 dev lo"),
-        )?;
+        provider.add_address("lo", format!("198.19.0.{live}/32"))?;
         run_on_host(
             provider,
             &format!("ip address del 198.19.0.{silent}/32 dev lo"),

@@ -10,9 +10,9 @@ use anyhow::{Context as _, Result, ensure};
 use integration::reply::string_field;
 use integration::{Pair, packages, wait};
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 use serde_json::Value;
@@ -22,10 +22,7 @@ use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{
     DNS_FORWARDER_CONFIG, LEASE_REPLICATED_JSON, POOL_CONFIG, STATIC_UPLINK_CONFIG,
 };
-use super::{
-    add_dhcp_client, base_config_with_lines, prepare_pair, start_members, start_pair,
-    wait_for_show_text,
-};
+use super::{add_dhcp_client, base_config_with_lines, prepare_pair, start_pair};
 use crate::gateway::run_on_host;
 
 /// The hook script that udhcpc and dhcpcd run instead of the system's. It sets the leased address, and writes the
@@ -64,9 +61,7 @@ struct LanHost {
 
 impl LanHost {
     fn new(pair: &Pair, name: &str) -> Result<Self> {
-        let host = Host::new(name)?;
-        let port = PortConfig::new("lan", "lan0");
-        pair.network.switch.connect(&host, port)?;
+        let host = pair.add_host(&HostSpec::new(name).port("lan", "lan0"))?;
         let script = pair.directory().join(format!("script-{name}"));
         fs::write(&script, DHCP_CLIENT_HOOK_SCRIPT)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
@@ -143,9 +138,8 @@ pub(super) fn dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failov
     ];
     let mut pair = prepare_pair(sandbox, &lines.concat(), "")?;
     let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    let active = pair.start_and_wait()?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (dhclient, _host) = add_dhcp_client(&pair, "lan", "first")?;
     let (mut dhcpcd, mut udhcpc) = (LanHost::new(&pair, "h2")?, LanHost::new(&pair, "h3")?);
     let first = dhclient.wait_for_address()?;
@@ -190,7 +184,7 @@ pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservat
         .concat()
     };
     let (pair, active) = start_pair(sandbox, &lines("02:00:00:00:00:77"))?;
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
     for last in [10, 11] {
         let line = format!("ip address add 192.0.2.{last}/24 dev lan0");
         run_on_host(&pair.network.client, &line)?;

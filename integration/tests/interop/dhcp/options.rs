@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use lab::sandbox::Sandbox;
 
 use super::server::{POOL_CONFIG, STATIC_UPLINK_CONFIG};
-use super::{add_dhcp_client, prepare_pair, start_members};
+use super::{add_dhcp_client, prepare_pair};
 
 const DHCP_OPTIONS_CONFIG: &str = "\
 SERVER max-lease-time 16
@@ -42,8 +42,7 @@ pub(super) fn dhcp_server_sends_every_option_type_without_dnsmasq(sandbox: &Sand
         .concat(),
         &key,
     )?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let (desk, _host) = add_dhcp_client(&pair, "lan", "desk")?;
     let address = desk.wait_for_address()?;
     for (name, expected) in [

@@ -5,9 +5,9 @@ use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::LAN_GATEWAY;
 
 use super::client::{DHCP_UPLINK_CONFIG, REMOTE_HOST, start_wan_dhcp_server};
+use super::prepare_pair;
 use super::programs::wait_for_dns_answer;
 use super::server::POOL_CONFIG;
-use super::{prepare_pair, start_members, wait_for_show_text};
 
 const FORWARD_ALL_PORTS_CONFIG: &str = "\
 service exposed interface-address wan
@@ -22,8 +22,7 @@ pub(super) fn dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports(
     let config = [DHCP_UPLINK_CONFIG, POOL_CONFIG, FORWARD_ALL_PORTS_CONFIG].concat();
     let mut pair = prepare_pair(sandbox, &config, "")?;
     let _provider = start_wan_dhcp_server(&pair, 50)?;
-    start_members(&mut pair)?;
-    let first = pair.wait_until_ready()?;
+    let first = pair.start_and_wait()?;
     for (round, active) in [first, first.other()].into_iter().enumerate() {
         if active != first {
             pair.power_off(first)?;
@@ -33,7 +32,7 @@ pub(super) fn dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports(
             let expected = REMOTE_HOST.to_string();
             wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, &query, &expected)?;
         }
-        wait_for_show_text(&pair, active, "sessions", "<router-dns>")?;
+        pair.wait_for_show_text(active, "sessions", "<router-dns>")?;
     }
     Ok(())
 }

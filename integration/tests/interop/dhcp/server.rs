@@ -16,10 +16,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::programs::{Dhclient, start_dnsmasq, wait_for_dns_answer};
-use super::{
-    add_dhcp_client, base_config_with_lines, leased_addresses, prepare_pair, start_members,
-    start_pair, wait_for_show_text,
-};
+use super::{add_dhcp_client, base_config_with_lines, leased_addresses, prepare_pair, start_pair};
 use crate::gateway::run_on_host;
 
 pub(super) const STATIC_UPLINK_CONFIG: &str = "WAN address 203.0.113.1 prefix-length 24\n";
@@ -57,7 +54,7 @@ pub(super) fn leases_and_dns_survive_a_failover(sandbox: &Sandbox) -> Result<()>
             &[STATIC_UPLINK_CONFIG, POOL_CONFIG, DNS_AND_OPTIONS_CONFIG].concat(),
         ),
     )?;
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (desk, host) = add_dhcp_client(&pair, "lan", "desk")?;
     let address = desk.wait_for_address()?;
     ensure!(
@@ -130,7 +127,7 @@ impl DhcpClients {
 pub(super) fn dual_active_nodes_never_lease_the_same_address(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox, &[STATIC_UPLINK_CONFIG, POOL_CONFIG].concat())?;
     let (other, mut hosts) = (active.other(), DhcpClients::default());
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
     hosts.add_clients(&pair, "lan", 2)?;
     pair.kill(Member::Witness)?;
     pair.partition(other, &[LanOrWan::Wan])?;
@@ -167,7 +164,7 @@ pub(super) fn outdated_or_damaged_lease_file_causes_no_duplicate_lease(
 ) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox, &[STATIC_UPLINK_CONFIG, POOL_CONFIG].concat())?;
     let (stale, mut hosts) = (active.other(), DhcpClients::default());
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
     hosts.add_clients(&pair, "lan", 2)?;
     pair.kill(Member::Node(stale))?;
     pair.kill(Member::Witness)?;
@@ -181,7 +178,7 @@ pub(super) fn outdated_or_damaged_lease_file_causes_no_duplicate_lease(
     wait::until_true("the merged leases", || {
         Ok(leased_addresses(&pair, stale)?.len() == 5)
     })?;
-    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
 
     pair.kill(Member::Node(active))?;
     pair.kill(Member::Node(stale))?;
@@ -211,9 +208,9 @@ pub(super) fn a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts(
         &key,
     )?;
     let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
-    start_members(&mut pair)?;
+    pair.start_members()?;
     pair.wait_for_alarm(Side::A, "dnsmasq-down")?;
-    wait_for_show_text(&pair, Side::A, "alarms", "install the package dnsmasq-base")?;
+    pair.wait_for_show_text(Side::A, "alarms", "install the package dnsmasq-base")?;
     std::os::unix::fs::symlink(packages::find_program("dnsmasq")?, &program)?;
     let active = pair.wait_until_ready()?;
     check_client_name_resolves(&pair, "first")?;
@@ -260,7 +257,7 @@ pub(super) fn dhcp_relay_raises_an_alarm_until_its_server_replies(sandbox: &Sand
     let server = &pair.network.server;
     run_on_host(server, "ip route add 192.0.2.0/24 via 203.0.113.1")?;
     let (client, _host) = add_dhcp_client(&pair, "lan", "waiting")?;
-    wait_for_show_text(&pair, active, "dhcp", "no DHCP server replies")?;
+    pair.wait_for_show_text(active, "dhcp", "no DHCP server replies")?;
     pair.wait_for_alarm(active, "dhcp-relay-no-reply")?;
     pair.wait_for_ha_verdict(active, "protected")?;
     let options = "--dhcp-range=192.0.2.10,192.0.2.15,255.255.255.0";
@@ -281,10 +278,9 @@ pub(super) fn dhcp_relay_works_before_and_after_a_failover(sandbox: &Sandbox) ->
         ]
         .concat(),
     )?;
-    run_on_host(
-        &pair.network.server,
-        "ip route add 192.0.2.0/24 via 203.0.113.1",
-    )?;
+    pair.network
+        .server
+        .add_route("192.0.2.0/24", "203.0.113.1")?;
     let _server = start_dnsmasq(
         &pair.network.server,
         pair.directory(),

@@ -9,16 +9,15 @@ use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
 };
 use integration::{Pair, wait};
-use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use serde_json::Value;
 
 use super::client::REMOTE_HOST;
 use super::programs::start_dnsmasq;
 use super::providers::{IspDhcpServer, VENDOR_CLASS};
-use super::{base_config_with_lines, prepare_pair, start_members, wait_for_show_text};
+use super::{base_config_with_lines, prepare_pair};
 use crate::gateway::run_on_host;
 
 const FIRST_ISP_SUBNET_PREFIX: &str = "203.0.113";
@@ -70,11 +69,10 @@ fn run_request_dhcp_command(
 fn check_dhcp_client_with_server(sandbox: &Sandbox, kind: IspDhcpServer) -> Result<()> {
     let mut pair = prepare_pair_with_dhcp_uplink(sandbox)?;
     let provider = kind.start(&pair, FIRST_ISP_SUBNET_PREFIX)?;
-    start_members(&mut pair)?;
-    let first = pair.wait_until_ready()?;
+    let first = pair.start_and_wait()?;
     wait_for_public_address(&pair, FIRST_ISP_SUBNET_PREFIX)
         .with_context(|| provider.log_tail(20))?;
-    wait_for_show_text(&pair, first.other(), "dhcp", r#""mtu":1400"#)?;
+    pair.wait_for_show_text(first.other(), "dhcp", r#""mtu":1400"#)?;
     run_request_dhcp_command(&pair, first.other(), &["renew", "wan"], (1, "active node"))?;
     run_request_dhcp_command(&pair, first, &["renew", "lan"], (1, "has dhcp v4"))?;
     run_request_dhcp_command(&pair, first, &["renew", "wan"], (0, "wan has leased"))?;
@@ -84,7 +82,7 @@ fn check_dhcp_client_with_server(sandbox: &Sandbox, kind: IspDhcpServer) -> Resu
             .log_tail(20)
             .contains(kind.lease_release_log_text()))
     })?;
-    wait_for_show_text(&pair, first, "dhcp", "an operator released it")?;
+    pair.wait_for_show_text(first, "dhcp", "an operator released it")?;
     run_request_dhcp_command(&pair, first, &["renew", "wan"], (0, "wan"))?;
     wait_for_public_address(&pair, FIRST_ISP_SUBNET_PREFIX)?;
 
@@ -106,9 +104,9 @@ fn check_dhcp_client_with_server(sandbox: &Sandbox, kind: IspDhcpServer) -> Resu
     let active = pair.wait_until_ready()?;
     let before = dhcp_client_status(&pair, active)?;
     let address = string_field(&before, "address");
-    wait_for_show_text(&pair, active.other(), "dhcp", &address)?;
+    pair.wait_for_show_text(active.other(), "dhcp", &address)?;
     pair.power_off(active)?;
-    wait_for_show_text(&pair, active.other(), "dhcp", r#""state":"bound""#)?;
+    pair.wait_for_show_text(active.other(), "dhcp", r#""state":"bound""#)?;
     let after = dhcp_client_status(&pair, active.other())?;
     for field in ["address", "client_id"] {
         ensure!(
@@ -156,22 +154,19 @@ pub(super) fn wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases
     sandbox: &Sandbox,
 ) -> Result<()> {
     let mut pair = prepare_pair_with_dhcp_uplink(sandbox)?;
-    let squatter = Host::new("squatter")?;
-    let switch = &pair.network.switch;
-    switch.connect(&squatter, PortConfig::new("wan", "wan0"))?;
-    run_on_host(&squatter, "ip address add 203.0.113.50/24 dev wan0")?;
+    let squatter = HostSpec::new("squatter").port("wan", "wan0");
+    let _squatter = pair.add_host(&squatter.address("203.0.113.50/24"))?;
     let serve = |pair: &Pair, options: &str| {
         let range = "--port=0 --dhcp-range=203.0.113.50,203.0.113.51,1h --dhcp-sequential-ip";
         let options = format!("{range} {options}");
         start_dnsmasq(&pair.network.server, pair.directory(), &options)
     };
     let provider = serve(&pair, "--dhcp-option=3")?;
-    start_members(&mut pair)?;
-    let active = pair.wait_until_ready()?;
-    wait_for_show_text(&pair, active, "dhcp", "203.0.113.51/24")?;
+    let active = pair.start_and_wait()?;
+    pair.wait_for_show_text(active, "dhcp", "203.0.113.51/24")?;
     ensure!(provider.log_tail(40).contains("DHCPDECLINE"));
-    wait_for_show_text(&pair, active, "stats dhcp-client", "declines")?;
-    wait_for_show_text(&pair, active, "ha", "lease of wan names no router")?;
+    pair.wait_for_show_text(active, "stats dhcp-client", "declines")?;
+    pair.wait_for_show_text(active, "ha", "lease of wan names no router")?;
 
     // A /32 whose default router is absent. Only its classless route leads to the remote host.
     drop(provider);
@@ -181,7 +176,7 @@ pub(super) fn wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases
         .replace("use-learned-routes true", "next-hop a wan interface wan");
     pair.commit(active, &by_next_hop)?.expect_exit(0, &[])?;
     run_request_dhcp_command(&pair, active, &["renew", "wan"], (0, "wan"))?;
-    wait_for_show_text(&pair, active, "dhcp", "203.0.113.51/32")?;
+    pair.wait_for_show_text(active, "dhcp", "203.0.113.51/32")?;
     wait_for_public_address(&pair, "203.0.113.51")?;
     check_truncated_replies_dropped(&pair, active, Ipv4Addr::new(203, 0, 113, 51))?;
     ensure!(string_field(&dhcp_client_status(&pair, active)?, "address") == "203.0.113.51/32");
@@ -193,7 +188,7 @@ pub(super) fn wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases
         Ok(row.get("address").is_none_or(Value::is_null))
     })?;
     pair.power_off(active)?;
-    wait_for_show_text(&pair, active.other(), "dhcp", r#""state":"released""#)?;
+    pair.wait_for_show_text(active.other(), "dhcp", r#""state":"released""#)?;
     run_request_dhcp_command(&pair, active.other(), &["renew", "wan"], (0, "wan"))?;
     wait_for_public_address(&pair, "203.0.113.51")
 }

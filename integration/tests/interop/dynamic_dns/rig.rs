@@ -5,14 +5,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
 use super::recipe::install_recipe;
-use crate::TANDEM_BINARY;
+use crate::{TANDEM_BINARY, router};
 
 /// Runs `tandem setup` with the uplink `options`, which writes `site.conf` in `home`. Returns all that it prints.
 pub(super) fn run_setup(home: &Path, options: &str) -> Result<String> {
@@ -40,30 +39,13 @@ pub(super) fn hook_from_setup_output(output: &str) -> Result<String> {
 /// Prepares a pair with the file from [`run_setup`], the further configuration `lines`, and `hooks` in `node.toml`.
 pub(super) fn prepare_pair(sandbox: &Sandbox, lines: &str, hooks: &str) -> Result<Pair> {
     let site = fs::read_to_string(sandbox.directory().join("site.conf"))?;
-    let edit = |name: &str, text: &str| match name {
-        "site.conf" => site.replace("interval 100", "interval 500") + lines,
-        "node.toml" if text.contains("configuration =") => format!("{text}\n{hooks}"),
-        _ => text.to_owned(),
-    };
-    let options = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, options)?;
+    let spec = router()
+        .config(&site.replace("interval 100", "interval 500"))
+        .more_config(lines)
+        .node_sections(hooks);
+    let pair = Pair::build(sandbox, spec)?;
     install_recipe(&pair, sandbox.directory())?;
     Ok(pair)
-}
-
-/// Starts all members, and returns the active node.
-pub(super) fn start_members(pair: &mut Pair) -> Result<Side> {
-    for member in [
-        Member::Node(Side::A),
-        Member::Node(Side::B),
-        Member::Witness,
-    ] {
-        pair.start(member)?;
-    }
-    pair.wait_until_ready()
 }
 
 pub(super) fn reconnect(pair: &Pair, side: Side, (status, text): (i32, &str)) -> Result<()> {
@@ -79,12 +61,7 @@ pub(super) fn wait_for_uplink(
     expected: &[(&str, &str)],
 ) -> Result<Value> {
     wait::until(&format!("{name} to have {expected:?}"), || {
-        let mut uplinks = pair
-            .show_nonempty_array(side, "uplinks", "uplinks")?
-            .into_iter();
-        let uplink = uplinks
-            .find(|it| it.get("name").is_some_and(|it| it == name))
-            .context("no such uplink")?;
+        let uplink = pair.uplink(side, name)?;
         for (pointer, text) in expected {
             ensure!(
                 uplink

@@ -95,7 +95,9 @@ fn wait_for_finding(rig: &Rig, words: &[&str]) -> Result<()> {
     wait::until(&format!("{words:?}"), || {
         send_datagram(&rig.guest)?;
         send_datagram(&rig.pair.network.client)?;
-        let output = rig.pair.run_cli(rig.active.other(), &["show", "faults"])?;
+        let output = rig
+            .pair
+            .run_cli(rig.pair.active.other(), &["show", "faults"])?;
         output.expect_exit(0, words)?;
         println!("{}", output.text);
         Ok(Some(()))
@@ -103,7 +105,7 @@ fn wait_for_finding(rig: &Rig, words: &[&str]) -> Result<()> {
 }
 
 fn run_doctor(rig: &Rig) -> Result<String> {
-    let member = Member::Node(rig.active);
+    let member = Member::Node(rig.pair.active);
     let mut command = rig.pair.cli_command(&["doctor", "--config", "node.toml"]);
     command
         .current_dir(rig.pair.member_dir(member))

@@ -5,14 +5,14 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::connect_udp;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::rig::{Rig, SETUP};
-use crate::TANDEM_BINARY;
+use super::rig::{Rig, SETUP_OPTIONS};
+use crate::router;
 
 pub(super) fn ping_resolves_names_and_capture_prints_its_packets(sandbox: &Sandbox) -> Result<()> {
     let rig = Rig::start(sandbox)?;
@@ -35,8 +35,8 @@ pub(super) fn ping_resolves_names_and_capture_prints_its_packets(sandbox: &Sandb
         &["reply from 198.51.100.7"],
     )?;
     for (side, why) in [
-        (rig.active, "does not exist"),
-        (rig.active.other(), "active node"),
+        (rig.pair.active, "does not exist"),
+        (rig.pair.active.other(), "active node"),
     ] {
         rig.pair
             .run_cli(side, &["ping", "missing.example"])?
@@ -60,7 +60,7 @@ pub(super) fn ping_resolves_names_and_capture_prints_its_packets(sandbox: &Sandb
         command
             .args(["-c", line])
             .env("TANDEM", rig.pair.cli_command(&[]).get_program());
-        command.env("TANDEM_SOCKET", rig.pair.api_socket(rig.active));
+        command.env("TANDEM_SOCKET", rig.pair.api_socket(rig.pair.active));
         let mut capture = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -75,7 +75,7 @@ pub(super) fn ping_resolves_names_and_capture_prints_its_packets(sandbox: &Sandb
 }
 
 pub(super) fn cluster_token_waits_for_a_starting_node(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build(sandbox, router())?;
     let (host, home) = (
         pair.host(Member::Node(Side::A)),
         sandbox.directory().join("first"),
@@ -91,7 +91,8 @@ pub(super) fn cluster_token_waits_for_a_starting_node(sandbox: &Sandbox) -> Resu
     };
     let init = "cluster init --cluster site --router pair --node a --address 198.18.0.1:7400 \
         --ha-link ha0=198.18.0.1:7401,198.18.0.2:7401 --configuration site.conf --directory . --data-directory data";
-    for line in [SETUP, init] {
+    let setup = format!("setup {SETUP_OPTIONS}");
+    for line in [setup.as_str(), init] {
         let output = host.spawn(tandem(line))?.wait_with_output()?;
         ensure!(output.status.success(), "{output:?}");
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, TcpListener, UdpSocket};
 
 use anyhow::{Context as _, Result};
-use lab::host::{Host, NetChange};
+use lab::host::Host;
 use lab::link::PortConfig;
 use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
@@ -54,7 +54,7 @@ impl ProbeHosts {
     /// hosts.
     pub(super) fn attach(lab: &PairNetwork) -> Result<Self> {
         let (router, dmz) = (&lab.node(Side::A).host, Host::new("dmz")?);
-        lab.switch.add_bridge("dmz")?;
+
         for host in [router, &dmz] {
             lab.switch.connect(host, PortConfig::new("dmz", "dmz0"))?;
         }
@@ -138,7 +138,7 @@ fn configure_host(host: &Host, network: Network, is_v6: bool) -> Result<()> {
     for address in network.host_addresses(is_v6) {
         // The lab's server has one of them already.
         if !host.has_address(address)? {
-            host.apply(&[NetChange::Address(&device, ip_prefix(address, length))])?;
+            host.add_address(&device, ip_prefix(address, length))?;
         }
     }
     if network == Network::Wan {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use integration::reply::{array_field, string_field, u64_field};
-use lab::host::{Host, NetChange};
+use lab::host::Host;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, ip_prefix};
 
 use super::addresses::{FORWARDED_PORT, Network};
@@ -39,7 +39,7 @@ impl<'a> NftablesRouter<'a> {
                     network.address(is_v6, 1),
                     network.subnet(is_v6).prefix_len(),
                 );
-                host.apply(&[NetChange::Address(&format!("{}0", network.name()), address)])?;
+                host.add_address(&format!("{}0", network.name()), address)?;
             }
             run_on_host(host, &format!("ip route add default via {gateway}"))?;
         }

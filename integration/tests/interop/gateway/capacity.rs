@@ -2,12 +2,13 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, router_running, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
@@ -41,11 +42,7 @@ fn client_and_server_for_request(number: u32) -> (Ipv4Addr, Ipv4Addr) {
 
 /// Starts a pair between 100 clients and 20 web and DNS servers. The servers run until the test process exits.
 fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
-    let files = PairOptions {
-        vrrp_interval_ms: 250,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, program, files)?;
+    let (pair, active) = Pair::launch(sandbox, router_running(program).vrrp_interval_ms(250))?;
     let network = &pair.network;
     network.enable_xdp_redirect()?;
     let clients: Vec<_> = (0..100)
@@ -53,9 +50,7 @@ fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)
         .collect();
     network.client.apply(&clients)?;
     for (_, address) in (0..20).map(|it| client_and_server_for_request(it * 100)) {
-        network
-            .server
-            .apply(&[NetChange::Address("wan0", ip_prefix(address, 24))])?;
+        network.server.add_address("wan0", ip_prefix(address, 24))?;
         let web = network.server.run(|| TcpListener::bind((address, 80)))??;
         thread::spawn(move || {
             web.incoming()

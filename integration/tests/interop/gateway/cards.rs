@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::sockets::{bind_udp, expect_no_datagram, receive_datagram, udp_round_trip};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -12,7 +12,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 
 use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(new_flows_wait_in_the_qdisc_and_arp_overtakes_them),
@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 fn new_flows_wait_in_the_qdisc_and_arp_overtakes_them(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let (node, network) = (pair.host(Member::Node(active)), &pair.network);
     let set_rate = |rate| {
         let tbf = format!("tbf rate {rate} burst 4k limit 1m");
@@ -61,7 +61,7 @@ fn new_flows_wait_in_the_qdisc_and_arp_overtakes_them(sandbox: &Sandbox) -> Resu
 }
 
 fn returned_frames_are_neither_conflicts_nor_foreign_routers(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, first) = Pair::launch(sandbox, router())?;
     for node in Side::BOTH.map(|it| pair.network.node(it)) {
         for port in [node.lan.name(), node.wan.name()] {
             let command = format!("bridge link set dev {port} hairpin on");
@@ -84,7 +84,7 @@ fn returned_frames_are_neither_conflicts_nor_foreign_routers(sandbox: &Sandbox) 
 }
 
 fn virtual_mac_addresses_stay_out_of_the_unicast_filter(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     for node in Side::BOTH.map(|it| pair.host(Member::Node(it))) {
         let filter = run_on_host(node, "bridge fdb show dev lan0")?;
         ensure!(!filter.contains("00:00:5e:00:0"), "{filter}");

@@ -4,10 +4,7 @@ mod access;
 mod capture;
 mod probes;
 
-use anyhow::Result;
-use integration::Pair;
 use lab::harness::{Case, case};
-use lab::topology::Side;
 
 use self::access::diagnostic_rest_calls_enforce_roles_and_support_bundle_has_no_secrets;
 use self::capture::{
@@ -30,10 +27,3 @@ const DENY_ONE_DESTINATION_CONFIG: [&str; 2] = [
     "service blocked address 203.0.113.66/32",
     "service blocked access-policy lan permission deny",
 ];
-
-/// Runs `tandem LINE`, and checks its exit status and output.
-fn expect_cli_output(pair: &Pair, side: Side, line: &str, exit: i32, words: &[&str]) -> Result<()> {
-    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
-    eprintln!("$ tandem {line}\n{}", printed.text);
-    printed.expect_exit(exit, words)
-}

@@ -11,15 +11,15 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairNetwork, Side};
 use socket2::{Domain, SockRef, Socket, Type};
 
 use self::flow::{Flow, HOSTS_PER_SIDE, PACKETS_PER_FLOW, Packet, host_address, is_client_address};
-use super::{run_on_host, with_fast_path};
-use crate::TANDEM_BINARY;
+use super::run_on_host;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new(
@@ -59,15 +59,11 @@ const ROUND_RECEIVE_IDLE_TIMEOUT: Duration = Duration::from_millis(60);
 fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bool) -> Result<()> {
     let linux = linux_router()?;
     let mut reference = TestFlowSockets::new(&linux, seed)?;
-    let edit = |name: &str, text: &str| with_fast_path_and_3_processors(fast_path, name, text);
-    let (mut pair, mut active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let spec = router()
+        .fast_path(fast_path)
+        .settings("router pair node NODE session-processor-mode manual")
+        .settings("router pair node NODE session-processor-count 3");
+    let (mut pair, mut active) = Pair::launch(sandbox, spec)?;
     pair.network.enable_xdp_redirect()?;
     if has_gro {
         trains::enable_gro(&linux)?;
@@ -109,18 +105,6 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bo
         })?;
     }
     Ok(())
-}
-
-/// Returns the member file `name` with the `fast_path` level and three session processors.
-fn with_fast_path_and_3_processors(fast_path: &str, name: &str, text: &str) -> String {
-    let mut text = with_fast_path(fast_path, name, text);
-    for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
-        for setting in ["mode manual", "count 3"] {
-            let prefix = "config authority router pair node ";
-            text.extend([prefix, node, " session-processor-", setting, "\n"]);
-        }
-    }
-    text
 }
 
 /// The lab network with node a as a Linux router that has the policy of the lab's configuration.
@@ -169,12 +153,9 @@ impl TestFlowSockets {
             )?;
             for number in 0..=HOSTS_PER_SIDE {
                 for (is_v6, length) in [(false, 24), (true, 64)] {
-                    run_on_host(
-                        host,
-                        &format!(
-                            "ip address add {}/{length} dev {device}",
-                            host_address(inside, is_v6, number)
-                        ),
+                    host.add_address(
+                        device,
+                        format!("{}/{length}", host_address(inside, is_v6, number)),
                     )?;
                 }
             }

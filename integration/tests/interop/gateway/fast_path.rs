@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -11,8 +11,8 @@ use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use serde_json::Value;
 
-use super::{run_on_host, with_fast_path};
-use crate::TANDEM_BINARY;
+use super::run_on_host;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover),
@@ -75,7 +75,7 @@ pub(crate) fn expect_mostly_offloaded(
 }
 
 fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let network = &pair.network;
     let nodes = Side::BOTH.map(|side| &network.node(side).host);
     for host in nodes
@@ -131,7 +131,7 @@ fn short_connections_stay_in_the_kernel_and_their_close_is_replicated(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const CONNECTIONS: usize = 20;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let (_, before) = kernel_and_user_space_packets(&pair, active)?;
     for server in [SERVER.into(), SERVER_V6.into()].repeat(CONNECTIONS / 2) {
         drop(connect_client_to_server(&pair.network, server)?);
@@ -158,15 +158,7 @@ fn short_connections_stay_in_the_kernel_and_their_close_is_replicated(
 
 fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<()> {
     const BULK_TRANSFERS: u64 = 4;
-    let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let mut pair = Pair::build(sandbox, router().fast_path("xdp"))?;
     pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH {
         run_on_host(
@@ -174,10 +166,7 @@ fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<(
             "tc qdisc add dev wan0 root tbf rate 1gbit burst 1mb limit 4mb",
         )?;
     }
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     let before = kernel_and_user_space_packets(&pair, active)?;
@@ -211,15 +200,7 @@ fn read_sysctl(host: &Host, path: &str) -> Result<String> {
 
 fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     const DMZ_DEVICE_PATH: &str = "router pair node b device-interface dmz";
-    let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
-    let (mut pair, _) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let (mut pair, _) = Pair::launch(sandbox, router().fast_path("xdp"))?;
     let host = &pair.network.node(Side::B).host;
     host.set_sysctl("ipv4.ip_forward", "0")?;
     host.set_sysctl("ipv4.ip_forward", "1")?;
@@ -250,15 +231,10 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     pair.wait_until_ready()?;
     let host = &pair.network.node(Side::B).host;
     ensure!(dmz_device_settings(host)? != original);
-    pair.run_cli(
+    pair.commit_lines(
         Side::A,
-        &[
-            "shell",
-            &format!("delete config authority {DMZ_DEVICE_PATH}"),
-            "commit",
-        ],
-    )?
-    .expect_success("is committed")?;
+        &format!("delete config authority {DMZ_DEVICE_PATH}"),
+    )?;
     ensure!(release_port(&pair, "dmz0")?.status.success());
     wait::until_true("the original settings", || {
         Ok(dmz_device_settings(host)? == original)
@@ -291,7 +267,7 @@ fn wait_for_kernel_ip_disabled(pair: &Pair, device: &str, is_closed: bool) -> Re
 
 fn disabled_interface_keeps_kernel_arp_and_ipv6_turned_off(sandbox: &Sandbox) -> Result<()> {
     const DEVICE_PATH_PREFIX: &str = "router pair node b device-interface";
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, _) = Pair::launch(sandbox, router())?;
     let create = |pair: &Pair, device: &str| {
         let host = &pair.network.node(Side::B).host;
         host.set_sysctl("ipv6.conf.default.disable_ipv6", "0")?;

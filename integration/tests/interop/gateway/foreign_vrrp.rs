@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{bind_udp, frame_sender, udp_round_trip};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -17,7 +17,7 @@ use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, W
 use types::{ClusterVersion, ConflictProbe, Epoch, MacAddr, NodeId, Vrid};
 use wire::vrrp::{ChecksumForm, Header};
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(foreign_router_raises_an_alarm_and_moves_no_role),
@@ -109,7 +109,7 @@ fn host_with_the_addresses_of_the_nodes_moves_no_role(sandbox: &Sandbox) -> Resu
 
 /// Checks the role with and without the HA links, at a takeover, and at the start of a node alone and beside its peer.
 fn check_frames_are_ignored(sandbox: &Sandbox, frames: Vec<Vec<u8>>, alarm: &str) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, first) = Pair::launch(sandbox, router())?;
     pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     let (second, epoch) = (first.other(), pair.ha_status(first)?.epoch);
     let sender = Sender::start(&pair.network.client, "lan0", frames)?;

@@ -5,22 +5,21 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::sockets::{
-    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, expect_no_datagram,
-    frame_sender, receive_datagram, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_hosts,
+    expect_no_datagram, frame_sender, receive_datagram, udp_round_trip,
 };
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, HostSpec, authority_config};
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, LAN_GATEWAY, SERVER, SERVER_V6, WAN_ADDRESS};
 use types::{MacAddr, Vrid};
 use wire::vrrp::{ChecksumForm, Header};
 
 use super::{run_on_host, wait_for_failed_check};
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(neighbor_discovery_works_behind_an_mld_snooping_switch),
@@ -40,7 +39,7 @@ fn check_udp_forwarding(pair: &Pair, client: IpAddr, server: IpAddr, seen: IpAdd
 }
 
 fn neighbor_discovery_works_behind_an_mld_snooping_switch(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let switch = pair.network.switch.host();
     switch.set_sysctl("ipv6.conf.lan.disable_ipv6", "0")?;
     // Memberships expire after 3 s, so only answers to queries keep them.
@@ -65,8 +64,7 @@ fn neighbor_discovery_works_behind_an_mld_snooping_switch(sandbox: &Sandbox) -> 
     wait::until("both nodes to join", || has_joined().map(Some))?;
     wait::check_repeatedly_for(Duration::from_secs(4), has_joined)?;
     pair.wait_for_ha_verdict(active, "protected")?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     run_on_host(&pair.network.client, "ip neigh flush all")?;
     check_udp_forwarding(&pair, CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into())
 }
@@ -78,7 +76,7 @@ fn with_vlan_tag(mut frame: Vec<u8>, tag: u16) -> Vec<u8> {
 
 fn advertisements_from_other_vlans_or_addresses_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     const PRIORITY_ONLY_TAG: u16 = 0xa000;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let mut link = frame_sender(&pair.network.client, "lan0")?;
     let station = wire::arp::HostAddresses {
         mac: MacAddr([2, 0, 0, 0, 0, 0x77]),
@@ -115,25 +113,18 @@ fn advertisements_from_other_vlans_or_addresses_cause_no_failover(sandbox: &Sand
     wire::build::arp_request(&mut frame, station, LAN_GATEWAY);
     link.send_to(&with_vlan_tag(frame, PRIORITY_ONLY_TAG), None)
         .transpose()?;
-    wait::until_true("the sender to be learned", || {
-        Ok(pair.show(active, "arp")?.to_string().contains("192.0.2.77"))
-    })
+    pair.wait_for_show_text(active, "arp", "192.0.2.77")
 }
 
 fn frames_of_an_unconfigured_vlan_are_not_forwarded_at_any_level(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.network.enable_xdp_redirect()?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    pair.wait_until_ready()?;
+    let (mut pair, _) = Pair::launch(sandbox, router().site().xdp_redirect())?;
     pair.kill(Member::Node(Side::B))?;
     let file = pair.member_dir(Member::Node(Side::A)).join("node.toml");
     let text = std::fs::read_to_string(&file)?;
     let mut link = frame_sender(&pair.network.client, "lan0")?;
     for level in ["auto", "xdp", "tc", "off"] {
         pair.kill(Member::Node(Side::A))?;
-        std::fs::write(&file, super::with_fast_path(level, "node.toml", &text))?;
+        std::fs::write(&file, format!("fast-path = \"{level}\"\n{text}"))?;
         pair.start(Member::Node(Side::A))?;
         pair.wait_until_active(Side::A)?;
         let client = bind_udp(&pair.network.client, CLIENT.into())?;
@@ -168,7 +159,7 @@ fn frames_of_an_unconfigured_vlan_are_not_forwarded_at_any_level(sandbox: &Sandb
 }
 
 fn port_that_drops_one_kind_of_frame_ends_the_verdict_protected(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     for (side, hook, frames, finding) in [
         (active, "postrouting", "meta length gt 1400", "full MTU"),
         (
@@ -223,15 +214,7 @@ fn port_that_drops_one_kind_of_frame_ends_the_verdict_protected(sandbox: &Sandbo
 }
 
 fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| super::with_fast_path("off", name, text);
-    let (pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let (pair, active) = Pair::launch(sandbox, router().fast_path("off"))?;
     run_on_host(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
     run_on_host(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
     for address in [SERVER.into(), SERVER_V6.into()] {
@@ -243,7 +226,7 @@ fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let mut lines = Vec::new();
     for side in Side::BOTH {
         let path = format!(
@@ -256,31 +239,22 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
             side.member_id() + 1
         ));
     }
-    pair.commit_settings(
-        active,
-        &lines.iter().map(String::as_str).collect::<Vec<_>>(),
-    )?;
+    pair.commit_lines(active, &authority_config(&lines.join("\n")))?;
     pair.network.enable_xdp_redirect()?;
-    let other = Host::new("other")?;
-    pair.network
-        .switch
-        .connect(&other, PortConfig::new("lan", "lan0"))?;
-    run_on_host(&other, "ip address add 198.51.100.10/24 dev lan0")?;
-    run_on_host(&other, "ip route add default via 198.51.100.1")?;
-    let listener = integration::sockets::listen_tcp(&other, [198, 51, 100, 10].into())?;
-    let mut client =
-        integration::sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
-    let (mut server, source) = listener.accept()?;
+    let other = HostSpec::new("other")
+        .port("lan", "lan0")
+        .address("198.51.100.10/24")
+        .gateway("198.51.100.1");
+    let other = pair.add_host(&other)?;
+    let (mut client, mut server, source) =
+        connect_hosts(&pair.network.client, &other, [198, 51, 100, 10].into())?;
     ensure!(source.ip() == CLIENT, "{source}");
     check_two_way_bulk_transfer(&mut client, &mut server)?;
 
     // A WAN host reaches neither subnet, nor another WAN host.
     let outside = bind_udp(&pair.network.server, SERVER.into())?;
     for target in ["192.0.2.100", "198.51.100.10", "203.0.113.99"] {
-        run_on_host(
-            &pair.network.server,
-            &format!("ip route add {target} via {WAN_ADDRESS}"),
-        )?;
+        pair.network.server.add_route(target, WAN_ADDRESS)?;
         outside.send_to(b"x", (target, 9))?;
     }
     wait::until_true("three refusals", || {

@@ -6,14 +6,14 @@ mod slaac;
 mod wireguard;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 use hooks::{
     a_hook_with_a_user_inherits_no_privileges,
     role_change_hooks_run_in_order_and_never_delay_a_takeover,
@@ -36,26 +36,8 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Starts a pair whose nodes have `hooks` in `node.toml`, with `{node}` replaced by the node's name.
 fn start_pair_with_hooks(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
-    let edit = |name: &str, text: &str| {
-        let side = Side::BOTH
-            .into_iter()
-            .find(|it| text.contains(&format!("node = \"{}\"", it.name())));
-        match (name, side) {
-            ("node.toml", Some(side)) => {
-                format!("{text}\n{}", hooks.replace("{node}", side.name()))
-            }
-            ("site.conf", _) => format!("{text}\n{config}"),
-            _ => text.to_owned(),
-        }
-    };
-    let (pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let spec = router().node_sections(hooks).more_config(config);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     Ok((pair, active))
 }

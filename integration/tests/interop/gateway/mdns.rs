@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::sockets::expect_no_datagram;
-use integration::{Pair, PairOptions, packages, wait};
+use integration::{Pair, packages, wait};
 use lab::VlanTrunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::{HostSpec, authority_config};
 use lab::topology::Side;
 use wire::mdns::{GROUP_V4, PORT};
 
-use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(
     avahi_finds_a_service_in_another_vlan_before_and_after_a_node_failure
@@ -136,24 +136,18 @@ fn configure_vlans(pair: &Pair, active: Side) -> Result<()> {
         relay.extend((vlan != 30).then(|| format!("{path} mdns-relay home")));
     }
     for lines in [vlans, relay] {
-        pair.commit_settings(
-            active,
-            &lines.iter().map(String::as_str).collect::<Vec<_>>(),
-        )?;
+        pair.commit_lines(active, &authority_config(&lines.join("\n")))?;
     }
     pair.wait_for_same_config().map(drop)
 }
 
-fn add_host(pair: &Pair, trunk: &VlanTrunk, name: &str, (vlan, number): (u16, u8)) -> Result<Host> {
-    let host = trunk.create_host_in_vlan(&pair.network.switch, name, vlan)?;
-    for line in [
-        format!("ip address add 198.19.{vlan}.{number}/24 dev lan0"),
-        format!("ip address add 2001:db8:{vlan}::{number}/64 dev lan0"),
-        format!("ip route add default via 198.19.{vlan}.1"),
-    ] {
-        run_on_host(&host, &line)?;
-    }
-    Ok(host)
+fn add_host(pair: &Pair, name: &str, (vlan, number): (u16, u8)) -> Result<Host> {
+    let host = HostSpec::new(name)
+        .port(&format!("lan-{vlan}"), "lan0")
+        .address(format!("198.19.{vlan}.{number}/24"))
+        .address(format!("2001:db8:{vlan}::{number}/64"))
+        .gateway(format!("198.19.{vlan}.1"));
+    pair.add_host(&host)
 }
 
 fn mdns_socket(host: &Host) -> Result<UdpSocket> {
@@ -181,16 +175,16 @@ fn flood_with_malformed_messages(pair: &Pair, active: Side, guest: &Host) -> Res
 fn avahi_finds_a_service_in_another_vlan_before_and_after_a_node_failure(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
-    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    let _trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
     configure_vlans(&pair, active)?;
-    let outsider = add_host(&pair, &trunk, "outsider", (30, 100))?;
+    let outsider = add_host(&pair, "outsider", (30, 100))?;
     let unrelayed = mdns_socket(&outsider)?;
 
-    let mut printer = Avahi::start(&pair, add_host(&pair, &trunk, "printer", (20, 100))?)?;
+    let mut printer = Avahi::start(&pair, add_host(&pair, "printer", (20, 100))?)?;
     printer.spawn("avahi-publish", &["-f", "-s", "laser", "_ipp._tcp", "631"])?;
-    let laptop = Avahi::start(&pair, add_host(&pair, &trunk, "laptop", (10, 100))?)?;
+    let laptop = Avahi::start(&pair, add_host(&pair, "laptop", (10, 100))?)?;
     laptop.wait_for_printer()?;
     drop(laptop);
     let sent_by = |side| -> Result<bool> {
@@ -202,13 +196,13 @@ fn avahi_finds_a_service_in_another_vlan_before_and_after_a_node_failure(
         sent_by(active)? && !sent_by(active.other())?,
         "only the active node relays"
     );
-    let guest = add_host(&pair, &trunk, "guest", (10, 66))?;
+    let guest = add_host(&pair, "guest", (10, 66))?;
     flood_with_malformed_messages(&pair, active, &guest)?;
 
     // A host with an empty cache must query through the other node, which has no quorum.
     pair.kill(Member::Witness)?;
     pair.power_off(active)?;
-    let phone = Avahi::start(&pair, add_host(&pair, &trunk, "phone", (10, 101))?)?;
+    let phone = Avahi::start(&pair, add_host(&pair, "phone", (10, 101))?)?;
     phone.wait_for_printer()?;
     expect_no_datagram(&unrelayed, Duration::from_millis(100))
 }

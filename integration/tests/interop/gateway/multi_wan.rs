@@ -7,14 +7,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::reply::string_field;
 use integration::sockets::{
-    bind_udp, check_two_way_bulk_transfer, connect_tcp, listen_tcp, receive_datagram,
-    udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_hosts, connect_tcp, listen_tcp,
+    receive_datagram, udp_round_trip,
 };
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 
@@ -144,8 +145,7 @@ fn check_takeover_keeps_backup_uplink(
         expect_preferred_path(pair, standby, ["down", reason]).map(Some)
     })?;
     pair.wait_for_alarm(active, "service-path-down")?;
-    pair.power_off(active)?;
-    pair.wait_until_active(standby)?;
+    pair.fail_over(active, Fault::PowerCut)?;
     wait::check_repeatedly_for(Duration::from_secs(3), || {
         expect_preferred_path(pair, standby, ["down", reason])
     })?;
@@ -200,9 +200,8 @@ fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let metered = bind_udp(&second, REMOTE_HOST.into())?;
     udp_round_trip(&client, &metered, 100, backup)?;
-    let listener = listen_tcp(&second, REMOTE_HOST.into())?;
-    let mut connection = connect_tcp(&pair.network.client, listener.local_addr()?)?;
-    let (mut accepted, _) = listener.accept()?;
+    let (mut connection, mut accepted, _) =
+        connect_hosts(&pair.network.client, &second, REMOTE_HOST.into())?;
     accepted.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     pair.wait_for_replication(2)?;
     check_takeover_keeps_backup_uplink(&mut pair, active, &second, "probe-failed")?;

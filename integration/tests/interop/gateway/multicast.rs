@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::reply::array_field;
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
 use lab::topology::{RedundancyGroupLayout, Side};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 
 use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(streams_survive_node_failures_and_stop_after_the_last_leave),
@@ -47,7 +47,7 @@ fn ipv6_group(range: u16, group: u16) -> SocketAddr {
 }
 
 fn start_multicast_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(active, MULTICAST_SETTINGS)?;
     Ok((pair, active))
@@ -176,8 +176,7 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     wait_for_mroute_count(&pair, first.other(), 3)?;
     pair.power_off(first)?;
     wait_until_all_receive_multicast(&pair, first.other(), &receivers)?;
-    pair.network.restore_all_node_links(first)?;
-    pair.start(Member::Node(first))?;
+    pair.power_on(first)?;
     pair.wait_until_ready()?;
     wait_for_mroute_count(&pair, first, 3)?;
     pair.kill(Member::Witness)?;
@@ -186,12 +185,11 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     run_on_host(&pair.network.client, "nft delete table inet mute")?;
 
     // The rest runs without a quorum.
-    let other = Host::new("other")?;
-    pair.network
-        .switch
-        .connect(&other, PortConfig::new("lan", "lan0"))?;
-    run_on_host(&other, "ip address add 192.0.2.101/24 dev lan0")?;
-    run_on_host(&other, "ip route add default via 192.0.2.1")?;
+    let other = HostSpec::new("other")
+        .port("lan", "lan0")
+        .address("192.0.2.101/24")
+        .gateway("192.0.2.1");
+    let other = pair.add_host(&other)?;
     let remaining = [join_group(&other, ipv4_group(1))?];
     drop(receivers);
     wait_for_mroute_count(&pair, first, 1)?;
@@ -263,17 +261,9 @@ fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) 
 }
 
 fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            group_layout: RedundancyGroupLayout::PerInterface,
-            ..PairOptions::default()
-        },
-    )?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    let spec = router().groups(RedundancyGroupLayout::PerInterface);
+    let mut pair = Pair::build(sandbox, spec)?;
+    pair.start_members()?;
     for side in Side::BOTH {
         pair.wait_until_active(side)?;
         pair.wait_for_ha_verdict(side, "protected")?;

@@ -7,16 +7,17 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration::reply::{string_field, u64_field};
 use integration::sockets::{check_two_way_bulk_transfer, connect_tcp};
-use integration::{Pair, PairOptions, packages, wait};
+use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 
-use super::{run_on_host, with_fast_path};
-use crate::TANDEM_BINARY;
+use super::run_on_host;
+use crate::{TANDEM_BINARY, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(nat_connections_survive_a_failover_on_the_fast_path),
@@ -118,15 +119,7 @@ fn open_each_nat_kind(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
 }
 
 fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
-    let edit = |name: &str, text: &str| with_fast_path(fast_path, name, text);
-    let (mut pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let (mut pair, active) = Pair::launch(sandbox, router().fast_path(fast_path))?;
     let (lan, wan) = (&pair.network.client, &pair.network.server);
     run_on_host(lan, "ip address add 192.0.2.25/32 dev lo")?;
     run_on_host(
@@ -155,8 +148,7 @@ fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     let mut connections = open_each_nat_kind(&pair)?;
     connections.push(earlier);
     pair.wait_for_replication(7)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     for (client, server) in &mut connections {
         check_two_way_bulk_transfer(client, server)
             .with_context(|| format!("{client:?} after the takeover"))?;
@@ -250,8 +242,7 @@ fn nat_rules_translate_as_the_trace_command_predicts_on_both_nodes(
     let _resolver = Process::start(wan, "resolver", resolver, &log)?;
     let mut connections = check_nat_rules(&pair, active)?;
     pair.wait_for_replication(6)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     for (client, server) in &mut connections {
         check_two_way_bulk_transfer(client, server)
             .with_context(|| format!("{client:?} after the takeover"))?;

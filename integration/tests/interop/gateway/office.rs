@@ -8,21 +8,21 @@ use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_tcp, connect_udp, expect_no_datagram, listen_tcp,
 };
-use integration::{Pair, PairOptions, wait};
-use lab::VlanTrunk;
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{DirectLink, PortConfig};
+use lab::link::DirectLink;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS};
 
 use super::local_services::host_service::{SSH_COMMAND, start_sshds};
 use super::local_services::wait_for_output;
 use super::run_on_host;
-use crate::TANDEM_BINARY;
 use crate::dhcp::programs::{Dhclient, start_dnsmasq, wait_for_dns_answer};
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(
     office_example_survives_a_node_failure_and_a_provider_failure
@@ -41,8 +41,8 @@ struct OfficeHost {
 }
 
 impl OfficeHost {
-    fn attach(pair: &Pair, trunk: &VlanTrunk, name: &str, vlan: u16) -> Result<Self> {
-        let host = trunk.create_host_in_vlan(&pair.network.switch, name, vlan)?;
+    fn attach(pair: &Pair, name: &str, vlan: u16) -> Result<Self> {
+        let host = pair.add_host(&HostSpec::new(name).port(&format!("lan-{vlan}"), "lan0"))?;
         run_on_host(&host, "ip link set lan0 down")?;
         if name == "web" {
             run_on_host(&host, "ip link set lan0 address 02:00:00:00:00:80")?;
@@ -98,20 +98,9 @@ fn spawn_http_server(listener: TcpListener) {
 
 /// Builds and returns the hosts of the cable provider and of the Internet. The lab's server is the fibre provider.
 fn build_isp_and_internet_hosts(pair: &Pair) -> Result<(Host, Host)> {
-    let (switch, fibre) = (&pair.network.switch, &pair.network.server);
-    let (cable, internet) = (Host::new("cable")?, Host::new("internet")?);
-    switch.add_bridge("cable")?;
-    switch.connect(&cable, PortConfig::new("cable", "wan0"))?;
-    for side in Side::BOTH {
-        switch.connect(
-            pair.host(Member::Node(side)),
-            PortConfig::new("cable", "wan1"),
-        )?;
-    }
-    run_on_host(
-        &internet,
-        &format!("ip address add {INTERNET_HOST}/32 dev lo"),
-    )?;
+    let fibre = &pair.network.server;
+    let cable = pair.add_host(&HostSpec::new("cable").port("cable", "wan0"))?;
+    let internet = HostSpec::new("internet").address(INTERNET_HOST).build()?;
     run_on_host(fibre, "ip -4 address flush dev wan0")?;
     run_on_host(fibre, "ip route add 2001:db8::/40 via 2001:db8:2::1")?;
     for (number, host, subnet, length) in [
@@ -120,19 +109,10 @@ fn build_isp_and_internet_hosts(pair: &Pair) -> Result<(Host, Host)> {
     ] {
         DirectLink::between(host, &internet, &format!("up{number}"))?;
         host.set_sysctl("ipv4.ip_forward", "1")?;
-        run_on_host(
-            host,
-            &format!("ip address add {subnet}.2/{length} dev wan0"),
-        )?;
-        run_on_host(
-            host,
-            &format!("ip address add 198.18.{number}.2/24 dev up{number}"),
-        )?;
+        host.add_address("wan0", format!("{subnet}.2/{length}"))?;
+        host.add_address(&format!("up{number}"), format!("198.18.{number}.2/24"))?;
         run_on_host(host, &format!("ip route add default via 198.18.{number}.1"))?;
-        run_on_host(
-            &internet,
-            &format!("ip address add 198.18.{number}.1/24 dev up{number}"),
-        )?;
+        internet.add_address(&format!("up{number}"), format!("198.18.{number}.1/24"))?;
         run_on_host(
             &internet,
             &format!("ip route add {subnet}.0/{length} via 198.18.{number}.2 src {INTERNET_HOST}"),
@@ -247,23 +227,12 @@ fn check_gateway_services(
 }
 
 fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| {
-        if name == "site.conf" {
-            OFFICE_CONFIG
-        } else {
-            text
-        }
-        .to_owned()
-    };
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
-    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    let site = router()
+        .config(OFFICE_CONFIG)
+        .site()
+        .vlans(&[10, 20, 30])
+        .segment("cable", "wan1");
+    let mut pair = Pair::build(sandbox, site)?;
     let (cable, internet) = build_isp_and_internet_hosts(&pair)?;
     let cable_dhcp = start_dnsmasq(
         &cable,
@@ -276,14 +245,13 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
         &format!("--address=/example/{INTERNET_HOST}"),
     )?;
     let _sshds = start_sshds(&pair)?;
-    Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     pair.wait_for_ha_verdict(active, "protected")?;
 
     let desks = [
-        OfficeHost::attach(&pair, &trunk, "staff", 10)?,
-        OfficeHost::attach(&pair, &trunk, "web", 20)?,
-        OfficeHost::attach(&pair, &trunk, "guest", 30)?,
+        OfficeHost::attach(&pair, "staff", 10)?,
+        OfficeHost::attach(&pair, "web", 20)?,
+        OfficeHost::attach(&pair, "guest", 30)?,
     ];
     let [staff, web, _] = &desks;
     staff.check_internet_access("first", WAN_ADDRESS)?;
@@ -300,7 +268,7 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
     }
     check_gateway_services(&pair, active.other(), &desks, &internet)
         .context("after the failure")?;
-    let late = OfficeHost::attach(&pair, &trunk, "late", 10)?;
+    let late = OfficeHost::attach(&pair, "late", 10)?;
     ensure!(late.dhclient.wait_for_address()? != staff.dhclient.wait_for_address()?);
 
     // The provider's gateway still answers.

@@ -6,14 +6,15 @@ use anyhow::{Result, ensure};
 use integration::reply::string_field;
 use integration::routes::{REMOTE_HOST, REMOTE_HOST_V6};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 
 use super::fast_path::{expect_mostly_offloaded, kernel_and_user_space_packets};
 use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[case!(
     gateways_outside_the_subnet_carry_traffic_and_probes_across_a_takeover
@@ -63,7 +64,7 @@ fn wait_for_service_path_reason(pair: &Pair, side: Side, reason: &str) -> Result
 fn gateways_outside_the_subnet_carry_traffic_and_probes_across_a_takeover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     for line in [
         "ip link set lo up",
         "ip address add 198.18.8.1/32 dev wan0",
@@ -104,8 +105,7 @@ fn gateways_outside_the_subnet_carry_traffic_and_probes_across_a_takeover(
         expect_mostly_offloaded(&pair, active, "", before).map(Some)
     })?;
     pair.wait_for_replication(2)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     for (client, server) in &mut connections {
         check_two_way_bulk_transfer(client, server)?;
     }

@@ -9,6 +9,7 @@ use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -175,8 +176,7 @@ fn inbound_and_outbound_sip_calls_keep_their_audio_across_a_failover(
     };
     let earlier = place_calls(&pair, 0)?;
     pair.wait_for_replication(4)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     earlier.iter().try_for_each(|it| it.expect_media(&pair))?;
     let later = place_calls(&pair, 2)?;
     let mut all = earlier.into_iter().chain(later);

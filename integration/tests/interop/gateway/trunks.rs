@@ -6,19 +6,20 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::routes::RouteProbe;
 use integration::sockets::{
-    bind_udp, check_two_way_bulk_transfer, connect_tcp, expect_no_datagram, frame_sender,
-    listen_tcp, receive_datagram, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_hosts, connect_tcp, expect_no_datagram,
+    frame_sender, receive_datagram, udp_round_trip,
 };
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::VlanTrunk;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::{HostSpec, authority_config};
 use lab::topology::pair_witness::{SERVER, Side, WAN_ADDRESS};
 use types::VlanId;
 
 use super::run_on_host;
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(vlans_are_isolated_and_survive_failover_in_user_space).run_alone(),
@@ -53,7 +54,7 @@ const fn vlan_host_address(vlan: u8) -> Ipv4Addr {
 }
 
 /// Commits a VLAN on the LAN device, and returns a host in it.
-fn add_vlan(pair: &Pair, trunk: &VlanTrunk, vlan: u8, tenant: &str) -> Result<Host> {
+fn add_vlan(pair: &Pair, vlan: u8, tenant: &str) -> Result<Host> {
     let settings = [
         format!("vlan {vlan}"),
         format!("tenant {tenant}"),
@@ -66,18 +67,13 @@ fn add_vlan(pair: &Pair, trunk: &VlanTrunk, vlan: u8, tenant: &str) -> Result<Ho
             format!("router pair node {node} device-interface lan network-interface v{vlan} {it}")
         }));
     }
-    pair.commit_settings(
-        Side::A,
-        &lines.iter().map(String::as_str).collect::<Vec<_>>(),
-    )?;
+    pair.commit_lines(Side::A, &authority_config(&lines.join("\n")))?;
     pair.wait_for_same_config()?;
-    let host = trunk.create_host_in_vlan(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
-    run_on_host(
-        &host,
-        &format!("ip address add {}/24 dev lan0", vlan_host_address(vlan)),
-    )?;
-    run_on_host(&host, &format!("ip route add default via 198.19.{vlan}.1"))?;
-    Ok(host)
+    let host = HostSpec::new(&format!("v{vlan}"))
+        .port(&format!("lan-{vlan}"), "lan0")
+        .address(format!("{}/24", vlan_host_address(vlan)))
+        .gateway(format!("198.19.{vlan}.1"));
+    pair.add_host(&host)
 }
 
 /// Forwards port 8080 of the WAN address to the host in VLAN 20.
@@ -100,10 +96,7 @@ fn connect_and_check_mss(
     to: &Host,
     address: Ipv4Addr,
 ) -> Result<(TcpStream, TcpStream)> {
-    let listener = listen_tcp(to, address.into())?;
-    let mut client = connect_tcp(from, listener.local_addr()?)?;
-    let (mut server, _) = listener.accept()?;
-    server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+    let (mut client, mut server, _) = connect_hosts(from, to, address.into())?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     for end in [&client, &server] {
         let mss = socket2::SockRef::from(end).tcp_mss()?;
@@ -113,15 +106,7 @@ fn connect_and_check_mss(
 }
 
 fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
-    let edit = |name: &str, text: &str| super::with_fast_path(level, name, text);
-    let (mut pair, active) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let (mut pair, active) = Pair::launch(sandbox, router().fast_path(level))?;
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH.into_iter().filter(|_| level == "untagged") {
@@ -131,13 +116,13 @@ fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
             &format!("ethtool -K {port} txvlan off"),
         )?;
     }
-    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    let _trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
 
     let probe = RouteProbe::start(&pair, SERVER.into())?;
     let since = probe.wait_for_reply()?;
-    let staff = add_vlan(&pair, &trunk, 10, "lan")?;
-    let servers = add_vlan(&pair, &trunk, 20, "lan")?;
-    let guest = add_vlan(&pair, &trunk, 30, "guest")?;
+    let staff = add_vlan(&pair, 10, "lan")?;
+    let servers = add_vlan(&pair, 20, "lan")?;
+    let guest = add_vlan(&pair, 30, "guest")?;
     add_port_forward(&pair)?;
     let lost = probe.probes_lost_until_next_reply(since)?;
     ensure!(lost == 0, "the commits lost {lost} packets");

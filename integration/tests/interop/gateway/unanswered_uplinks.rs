@@ -10,6 +10,7 @@ use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::WAN_ADDRESS;
 
@@ -108,8 +109,7 @@ fn unanswered_uplink_is_left_across_a_takeover_and_returns_by_itself(
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(standby)?;
+    pair.fail_over(active, Fault::PowerCut)?;
     // A trial of the dead uplink costs a connection one retransmission.
     wait::check_repeatedly_for(Duration::from_secs(7), || {
         ensure!(

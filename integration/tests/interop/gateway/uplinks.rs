@@ -1,6 +1,5 @@
 //! Two providers with source NAT, of which the first fails.
 
-use std::fmt::Write as _;
 use std::io::{ErrorKind, Read as _};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -10,17 +9,17 @@ use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, receive_datagram,
     udp_round_trip,
 };
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{LinkFault, PortConfig};
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::{HostSpec, LanOrWan};
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 
 use super::{run_on_host, wait_for_failed_check};
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(service_route_moves_to_the_second_uplink_when_its_gateway_is_silent),
@@ -50,70 +49,43 @@ router pair routing default-instance static-route 0.0.0.0/0 9 next-hop 198.51.10
 const TRACK_REMOTE_HOST_CONFIG: &str =
     "router pair redundancy-group pair track 198.19.0.9 gateway-ip 203.0.113.10\n";
 
+const SECOND_UPLINK_CONFIG: &str = "\
+router pair redundancy-group pair member NODE two node NODE
+TWO interface-name two0
+TWO vrrp enabled true
+TWO vrrp vrid 30
+TWO vrrp advertisement-interval 100
+TWO network-interface two global-id 3
+TWO network-interface two source-nat true
+TWO network-interface two address 198.51.100.1 prefix-length 24
+router pair node a device-interface two vrrp priority 110
+router pair node b device-interface two vrrp priority 100
+router pair node a device-interface two network-interface two address 198.51.100.1 utility-ip-address 198.51.100.2
+router pair node b device-interface two network-interface two address 198.51.100.1 utility-ip-address 198.51.100.3
+";
+
 /// Starts a pair with a second uplink and the additional `settings`. Also returns its active side and the second
 /// provider's host.
 pub(super) fn start_two_uplink_pair(
     sandbox: &Sandbox,
     settings: &str,
 ) -> Result<(Pair, Side, Host)> {
-    let mut more = String::new();
-    for line in settings.lines() {
-        writeln!(more, "config authority {line}")?;
-    }
-    for (node, utility, priority) in [("a", 2, 110), ("b", 3, 100)] {
-        writeln!(
-            more,
-            "config authority router pair redundancy-group pair member {node} two node {node}"
-        )?;
-        for line in [
-            "interface-name two0",
-            "vrrp enabled true",
-            "vrrp vrid 30",
-            "vrrp advertisement-interval 100",
-            &format!("vrrp priority {priority}"),
-            "network-interface two global-id 3",
-            "network-interface two source-nat true",
-            "network-interface two address 198.51.100.1 prefix-length 24",
-            &format!(
-                "network-interface two address 198.51.100.1 utility-ip-address 198.51.100.{utility}"
-            ),
-        ] {
-            writeln!(
-                more,
-                "config authority router pair node {node} device-interface two {line}"
-            )?;
-        }
-    }
-    let edit =
-        |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
-    let (network, second) = (&pair.network, Host::new("second")?);
-    network.switch.add_bridge("two")?;
-    for host in [
-        &second,
-        &network.node(Side::A).host,
-        &network.node(Side::B).host,
-    ] {
-        network
-            .switch
-            .connect(host, PortConfig::new("two", "two0"))?;
-    }
-    network.enable_xdp_redirect()?;
-    run_on_host(&second, "ip address add 198.51.100.10/24 dev two0")?;
-    run_on_host(&second, "ip address add 198.19.0.1/32 dev lo")?;
-    run_on_host(&network.server, "ip address add 198.19.0.1/32 dev lo")?;
-    run_on_host(&network.server, "ip address add 198.19.0.9/32 dev lo")?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let second = HostSpec::new("second")
+        .address("198.19.0.1")
+        .port("two", "two0")
+        .address("198.51.100.10/24");
+    let server = HostSpec::new("server").addresses(["198.19.0.1", "198.19.0.9"]);
+    let uplink = SECOND_UPLINK_CONFIG.replace("TWO", "router pair node NODE device-interface two");
+    let site = router()
+        .settings(settings)
+        .settings(&uplink)
+        .site()
+        .segment("two", "two0")
+        .host(second)
+        .host(server)
+        .xdp_redirect();
+    let (pair, active) = Pair::launch(sandbox, site)?;
+    let second = pair.named_host("second")?;
     pair.wait_for_ha_verdict(active, "protected")?;
     Ok((pair, active, second))
 }
@@ -213,11 +185,7 @@ fn uplink_fault_on_one_node_causes_failover_and_keeps_sessions(sandbox: &Sandbox
     )?;
     let (mut client, mut server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     pair.wait_for_replication(1)?;
-    pair.network.cut(
-        active,
-        &pair.network.node(active).wan,
-        LinkFault::SilentDrop,
-    )?;
+    pair.cut_link(active, LanOrWan::Wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     check_two_way_bulk_transfer(&mut client, &mut server)
 }

@@ -7,12 +7,12 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions};
+use integration::Pair;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(all_fixtures_agree_on_50_flows),
@@ -47,7 +47,7 @@ fn further_files_agree(sandbox: &Sandbox) -> Result<()> {
 /// Compares `flows` flows for each of `files`. A relative path names a fuzz seed.
 fn compare(sandbox: &Sandbox, flows: u32, files: &[&str]) -> Result<()> {
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, _) = Pair::launch(sandbox, router())?;
     let status = Command::new("python3")
         .arg("-B")
         .arg(project.join("integration/tests/interop/imports/compare.py"))

@@ -8,6 +8,7 @@ use integration::sockets::{check_two_way_bulk_transfer, frame_sender};
 use integration::wait;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use types::MacAddr;
@@ -46,7 +47,7 @@ pub(super) fn prefix_survives_a_failover_a_lost_quorum_and_a_cold_start(
     let (mut client, mut server) = rig.connect(REMOTE_HOST)?;
 
     let before = rig.provider.grants()?.len();
-    rig.fail_over()?;
+    rig.pair.fail_active(Fault::PowerCut)?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     wait_for_grant(&rig, before, "REBIND")?;
 
@@ -54,11 +55,12 @@ pub(super) fn prefix_survives_a_failover_a_lost_quorum_and_a_cold_start(
     wait_for_grant(&rig, rig.provider.grants()?.len(), "RENEW")?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
 
-    rig.pair.kill(Member::Node(rig.active))?;
+    let active = rig.pair.active;
+    rig.pair.kill(Member::Node(active))?;
     rig.provider.stop_dhcp();
     rig.pair
         .network
-        .restore_all_node_links(rig.active.other())?;
+        .restore_all_node_links(rig.pair.active.other())?;
     rig.start().context("a cold start without the server")?;
     rig.provider.start_dhcp(&rig.pair.network.server)?;
     let before = rig.provider.grants()?.len();
@@ -85,10 +87,10 @@ pub(super) fn failover_announces_the_physical_mac_address(sandbox: &Sandbox) -> 
         "ip6",
         rig.pair.directory(),
     )?;
-    rig.fail_over()?;
+    rig.pair.fail_active(Fault::PowerCut)?;
     let (link_local, mac) = (
         rig.provider.wait_for_delegation()?.link_local,
-        rig.active.mac(2),
+        rig.pair.active.mac(2),
     );
     let announcement = format!(
         "ipv6.dst == ff02::1 && icmpv6.nd.na.target_address == {link_local} && eth.src == {mac}"
@@ -138,9 +140,9 @@ pub(super) fn bad_packets_are_counted_and_removal_releases_the_prefix(
     let mut rig = Rig::prepare(sandbox, STATIC_IPV4, options)?;
     rig.start()?;
     for text in ["2001:db8:2::1000/128", r#""mtu":1400"#] {
-        rig.wait_for_uplink_text(rig.active.other(), text)?;
+        rig.wait_for_uplink_text(rig.pair.active.other(), text)?;
     }
-    let count = |reason| rig.pair.drop_count(rig.active, reason);
+    let count = |reason| rig.pair.drop_count(rig.pair.active, reason);
     let unexpected = count("ipv6-client-unexpected")?;
     send_bad_packets(&rig)?;
     wait::until_true("four drops", || {
@@ -150,7 +152,7 @@ pub(super) fn bad_packets_are_counted_and_removal_releases_the_prefix(
 
     let (mut client, mut server) = rig.connect(SERVER)?;
     rig.pair
-        .commit(rig.active, &base_config_with(STATIC_IPV4))?
+        .commit(rig.pair.active, &base_config_with(STATIC_IPV4))?
         .expect_exit(0, &[])?;
     wait::until_true("the provider to remove its route", || {
         Ok(run_on_host(
@@ -172,19 +174,19 @@ pub(super) fn provider_faults_are_reported_and_cause_no_role_change(
     };
     let mut rig = Rig::prepare(sandbox, STATIC_IPV4, options)?;
     rig.start()?;
-    let epoch = rig.pair.ha_status(rig.active)?.epoch;
+    let epoch = rig.pair.ha_status(rig.pair.active)?.epoch;
     let wait_for_fault = |rig: &Rig, text| {
         for side in Side::BOTH {
             rig.wait_for_uplink_text(side, text)?;
             rig.pair.wait_for_ha_verdict(side, "degraded")?;
         }
-        rig.pair.wait_for_alarm(rig.active, "ipv6-uplink-down")
+        rig.pair.wait_for_alarm(rig.pair.active, "ipv6-uplink-down")
     };
     rig.provider.withdraw_router()?;
     wait_for_fault(&rig, "advertises no IPv6 router")?;
     rig.provider.start_advertising(&rig.pair.network.server)?;
     rig.wait_for_untranslated_traffic()?;
-    rig.pair.wait_for_ha_verdict(rig.active, "protected")?;
+    rig.pair.wait_for_ha_verdict(rig.pair.active, "protected")?;
 
     rig.provider.stop_dhcp();
     wait_for_fault(&rig, "server does not answer")?;
@@ -194,12 +196,12 @@ pub(super) fn provider_faults_are_reported_and_cause_no_role_change(
     rig.provider
         .change_prefix(&rig.pair.network.server, PREFIX)?;
     rig.pair
-        .run_cli(rig.active, &["request", "uplink", "reconnect", "wan"])?
+        .run_cli(rig.pair.active, &["request", "uplink", "reconnect", "wan"])?
         .expect_exit(0, &[])?;
     rig.wait_for_untranslated_traffic()?;
-    rig.pair.wait_for_ha_verdict(rig.active, "protected")?;
+    rig.pair.wait_for_ha_verdict(rig.pair.active, "protected")?;
     ensure!(
-        rig.pair.ha_status(rig.active)?.epoch == epoch,
+        rig.pair.ha_status(rig.pair.active)?.epoch == epoch,
         "the role has changed"
     );
     Ok(())

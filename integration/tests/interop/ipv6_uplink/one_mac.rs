@@ -2,10 +2,10 @@
 
 use anyhow::{Result, ensure};
 use integration::sockets::check_two_way_bulk_transfer;
-use integration::wait;
 use lab::cluster::Member;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 
 use super::rig::{REMOTE_HOST, Rig, provider_with};
@@ -31,9 +31,9 @@ pub(super) fn provider_sees_one_mac_address_while_both_ports_are_checked(
     );
     run_on_host(rig.pair.network.switch.host(), &rules)?;
     rig.start()?;
-    rig.pair.wait_for_ha_verdict(rig.active, "protected")?;
+    rig.pair.wait_for_ha_verdict(rig.pair.active, "protected")?;
     let (mut client, mut server) = rig.connect(REMOTE_HOST)?;
-    let (first, second) = (rig.active, rig.active.other());
+    let (first, second) = (rig.pair.active, rig.pair.active.other());
     rig.pair
         .run_cli(first, &["request", "ha", "switchover"])?
         .expect_success("")?;
@@ -45,15 +45,13 @@ pub(super) fn provider_sees_one_mac_address_while_both_ports_are_checked(
         let network = &rig.pair.network;
         network.cut(dead, &network.node(dead).wan, LinkFault::SilentDrop)?;
         let finding = format!("node {}: interface wan (wan0) has a carrier", dead.name());
-        wait::until_true(&finding, || {
-            Ok(rig.pair.show(dead, "ha")?.to_string().contains(&finding))
-        })?;
+        rig.pair.wait_for_show_text(dead, "ha", &finding)?;
         check_two_way_bulk_transfer(&mut client, &mut server)?;
         network.restore(dead, &network.node(dead).wan)?;
     }
     rig.pair.wait_for_ha_verdict(first, "protected")?;
-    rig.active = first;
-    rig.fail_over()?;
+    rig.pair.active = first;
+    rig.pair.fail_active(Fault::PowerCut)?;
     check_two_way_bulk_transfer(&mut client, &mut server)?;
     let counted = run_on_host(
         rig.pair.network.switch.host(),

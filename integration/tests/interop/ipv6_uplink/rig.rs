@@ -4,54 +4,30 @@ use std::net::{IpAddr, Ipv6Addr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{array_field, string_field};
+use integration::reply::array_field;
 use integration::sockets::{
     bind_udp, check_two_way_bulk_transfer, connect_client_to_server, udp_round_trip,
 };
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use ipnet::{IpNet, Ipv6Net};
-use lab::cluster::Member;
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::CLIENT_V6;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::gateway::run_on_host;
+use crate::gateway::{mirrored_config, run_on_host};
 use crate::providers::ipv6::{Ipv6Provider, Ipv6ProviderOptions, UplinkAddressing};
+use crate::router;
 
 pub(super) const PREFIX: Ipv6Net =
     Ipv6Net::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0), 56);
 /// An address of the provider's host that only its router leads to.
 pub(super) const REMOTE_HOST: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 9);
-const MEMBERS: [Member; 3] = [
-    Member::Node(Side::A),
-    Member::Node(Side::B),
-    Member::Witness,
-];
 
-const BASE_CONFIG: &str = "\
-name lab
-tenant lan name lan
-service internet address 0.0.0.0/0
-service internet access-policy lan permission allow
+const ROUTE_CONFIG: &str = "\
 router pair service-route first service-name internet
 router pair service-route first next-hop a wan interface wan
-DEVICE lan interface-name lan0
-DEVICE lan vrrp enabled true
-DEVICE lan vrrp vrid 10
-DEVICE lan vrrp advertisement-interval 250
-DEVICE wan interface-name wan0
-DEVICE wan vrrp enabled true
-DEVICE wan vrrp vrid 20
-DEVICE wan vrrp advertisement-interval 250
-LAN tenant lan
-LAN address 192.0.2.1 prefix-length 24
-LAN address 192.0.2.1 utility-ip-address 192.0.2.2
-WAN source-nat true
-router pair node b mirror a
-router pair node b device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3
 ";
 const IPV6_CONFIG: &str = "\
 service internet address ::/0
@@ -65,13 +41,7 @@ WAN address 203.0.113.1 gateway 203.0.113.10
 
 /// The configuration without IPv6, followed by `lines`, in which `LAN`, `WAN` and `DEVICE` stand for paths.
 pub(super) fn base_config_with(lines: &str) -> String {
-    let lines = BASE_CONFIG.lines().chain(lines.lines());
-    let text: String = lines
-        .flat_map(|it| ["config authority ", it, "\n"])
-        .collect();
-    text.replace("LAN", "DEVICE lan network-interface lan")
-        .replace("WAN", "DEVICE wan network-interface wan")
-        .replace("DEVICE", "router pair node a device-interface")
+    mirrored_config(&[ROUTE_CONFIG, lines].concat())
 }
 
 pub(super) const fn provider_with(addressing: UplinkAddressing) -> Ipv6ProviderOptions {
@@ -85,7 +55,6 @@ pub(super) const fn provider_with(addressing: UplinkAddressing) -> Ipv6ProviderO
 pub(super) struct Rig {
     pub(super) provider: Ipv6Provider,
     pub(super) pair: Pair,
-    pub(super) active: Side,
 }
 
 impl Rig {
@@ -95,29 +64,20 @@ impl Rig {
         lines: &str,
         provider: Ipv6ProviderOptions,
     ) -> Result<Self> {
-        let edit = |name: &str, text: &str| match name {
-            "site.conf" => base_config_with(&[IPV6_CONFIG, lines].concat()),
-            _ => text.to_owned(),
-        };
-        let options = PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        };
-        let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, options)?;
+        let config = base_config_with(&[IPV6_CONFIG, lines].concat());
+        let pair = Pair::build(sandbox, router().config(&config))?;
         let server = &pair.network.server;
         run_on_host(server, &format!("ip -6 route flush root {PREFIX}"))?;
         run_on_host(server, &format!("ip address add {REMOTE_HOST}/128 dev lo"))?;
         Ok(Self {
             provider: Ipv6Provider::start(server, "wan0", pair.directory(), provider)?,
             pair,
-            active: Side::A,
         })
     }
 
     /// Starts all members, and waits until both nodes have the prefix and the client reaches the remote host.
     pub(super) fn start(&mut self) -> Result<()> {
-        MEMBERS.into_iter().try_for_each(|it| self.pair.start(it))?;
-        self.active = self.pair.wait_until_ready()?;
+        self.pair.start_and_wait()?;
         self.provider.wait_for_delegation()?;
         for side in Side::BOTH {
             self.wait_for_uplink_text(side, &PREFIX.to_string())?;
@@ -125,25 +85,10 @@ impl Rig {
         self.wait_for_untranslated_traffic()
     }
 
-    pub(super) fn fail_over(&mut self) -> Result<()> {
-        self.pair.power_off(self.active)?;
-        self.active = self.active.other();
-        self.pair.wait_until_active(self.active).map(drop)
-    }
-
-    fn uplink(&self, side: Side, name: &str) -> Result<Value> {
-        let mut rows = self
-            .pair
-            .show_nonempty_array(side, "uplinks", "uplinks")?
-            .into_iter();
-        rows.find(|it| string_field(it, "name") == name)
-            .context("no such uplink")
-    }
-
     /// Waits until the JSON of the uplink `wan` contains `text`.
     pub(super) fn wait_for_uplink_text(&self, side: Side, text: &str) -> Result<()> {
         wait::until_true(text, || {
-            let row = self.uplink(side, "wan")?.to_string();
+            let row = self.pair.uplink(side, "wan")?.to_string();
             ensure!(row.contains(text), "{row}\n{}", self.provider.log_tail());
             Ok(true)
         })
@@ -152,7 +97,7 @@ impl Rig {
     /// Waits until the uplink `name` has an address in `subnet`.
     pub(super) fn wait_for_address(&self, name: &str, subnet: Ipv6Net) -> Result<IpAddr> {
         wait::until("the uplink's address", || {
-            let row = self.uplink(self.active, name)?;
+            let row = self.pair.uplink(self.pair.active, name)?;
             let texts = array_field(&row, "addresses")
                 .iter()
                 .filter_map(Value::as_str);
@@ -179,7 +124,7 @@ impl Rig {
         });
         let show = |view| {
             self.pair
-                .show(self.active, view)
+                .show(self.pair.active, view)
                 .unwrap_or_default()
                 .to_string()
         };

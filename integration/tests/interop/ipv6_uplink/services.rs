@@ -6,16 +6,15 @@ use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{check_two_way_bulk_transfer, connect_tcp};
 use integration::wait;
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
-use lab::topology::Side;
+use lab::site::{Fault, HostSpec};
 use lab::topology::pair_witness::{CLIENT_V6, LAN_GATEWAY};
 
 use super::rig::{PREFIX, REMOTE_HOST, Rig, STATIC_IPV4, provider_with};
 use crate::dhcp::programs::{start_dnsmasq, wait_for_dns_answer};
 use crate::gateway::run_on_host;
 use crate::providers::ipv6::{Ipv6Provider, Ipv6ProviderOptions, UplinkAddressing};
-use crate::sites::Router;
+use crate::sites::{Router, router_host, single_node_router};
 
 const HOST_BEHIND_PEER: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
 
@@ -54,23 +53,22 @@ router pair service-route second next-hop a second interface second
 
 /// Starts the router of `remote.conf` behind the provider. Also returns the host on its LAN.
 fn start_peer(rig: &Rig) -> Result<(Router, Host)> {
-    let (network, host) = (&rig.pair.network, Host::new("far")?);
-    for (bridge, end, address) in [
-        ("internet", &network.server, "2001:db8:3::1".parse()?),
-        ("far", &host, HOST_BEHIND_PEER),
-    ] {
-        network.switch.add_bridge(bridge)?;
-        network
-            .switch
-            .connect(end, PortConfig::new(bridge, "net0"))?;
-        run_on_host(end, &format!("ip address add {address}/64 dev net0 nodad"))?;
-    }
-    run_on_host(&host, "ip -6 route add default via 2001:db8:4::1")?;
-    let links =
-        [("lan0", "far"), ("wan0", "internet")].map(|it| (it.0.to_owned(), it.1.to_owned()));
-    let mut router = Router::new("remote", &network.switch, &links, rig.pair.directory())?;
-    router.start_single_node("remote", include_str!("remote.conf"))?;
-    Ok((router, host))
+    let provider = HostSpec::new("server")
+        .port("internet", "net0")
+        .address("2001:db8:3::1/64");
+    let (pair, switch) = (&rig.pair, &rig.pair.network.switch);
+    provider.extend(&pair.network.server, switch)?;
+    let host = HostSpec::new("far")
+        .port("far", "net0")
+        .address(format!("{HOST_BEHIND_PEER}/64"))
+        .gateway("2001:db8:4::1");
+    let host = pair.add_host(&host)?;
+    let machine = router_host("remote", "far").port("internet", "wan0");
+    let spec = single_node_router("remote").config(include_str!("remote.conf"));
+    Ok((
+        Router::start_first(&spec, &machine, switch, pair.directory())?,
+        host,
+    ))
 }
 
 pub(super) fn dns_port_forward_and_peer_work_without_an_uplink_address(
@@ -95,7 +93,7 @@ pub(super) fn dns_port_forward_and_peer_work_without_an_uplink_address(
     let check_services = |rig: &Rig| {
         let (network, name) = (
             &rig.pair.network,
-            format!("{}.www.example", rig.active.name()),
+            format!("{}.www.example", rig.pair.active.name()),
         );
         wait_for_dns_answer(&network.client, LAN_GATEWAY, &name, "198.51.100.80")?;
         let mut visitor =
@@ -108,7 +106,7 @@ pub(super) fn dns_port_forward_and_peer_work_without_an_uplink_address(
         rig.wait_for_traffic(&far, HOST_BEHIND_PEER, CLIENT_V6.into())
     };
     check_services(&rig)?;
-    rig.fail_over()?;
+    rig.pair.fail_active(Fault::PowerCut)?;
     check_services(&rig).context("after a failover")
 }
 
@@ -119,18 +117,11 @@ pub(super) fn second_uplink_carries_traffic_while_the_first_fails(sandbox: &Sand
         &lines,
         provider_with(UplinkAddressing::LinkLocalOnly),
     )?;
-    let (network, second) = (&rig.pair.network, Host::new("second")?);
-    network.switch.add_bridge("second")?;
-    for host in [
-        &second,
-        &network.node(Side::A).host,
-        &network.node(Side::B).host,
-    ] {
-        network
-            .switch
-            .connect(host, PortConfig::new("second", "wan1"))?;
-    }
-    run_on_host(&second, &format!("ip address add {REMOTE_HOST}/128 dev lo"))?;
+    rig.pair.add_segment("second", "wan1")?;
+    let second = HostSpec::new("second")
+        .address(REMOTE_HOST)
+        .port("second", "wan1");
+    let second = rig.pair.add_host(&second)?;
     let link = "2001:db8:5::/64".parse()?;
     let options = Ipv6ProviderOptions {
         link,

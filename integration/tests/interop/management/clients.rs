@@ -8,6 +8,7 @@ use integration::sockets::{bind_udp, connect_udp, receive_datagram};
 use integration::{Pair, wait};
 use lab::VlanTrunk;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::{Value, json};
@@ -104,11 +105,13 @@ pub(super) fn a_host_with_many_small_flows_ranks_first_on_both_nodes(
     let record = "router pair dns record tv.site.test address 198.19.30.9";
     let pool = format!("{LAN} address 192.0.2.1 host-service dhcp-server {POOL}");
     pair.commit_settings(active, &[&pool, &vlan, &tenant, &address, record])?;
-    let (laptop, switch) = (&pair.network.client, &pair.network.switch);
-    let trunk = VlanTrunk::new(switch, "lan", &[30])?;
-    let tv = trunk.create_host_in_vlan(switch, "tv", 30)?;
-    run_on_host(&tv, "ip address add 198.19.30.9/24 dev lan0")?;
-    run_on_host(&tv, "ip route add default via 198.19.30.1")?;
+    let laptop = &pair.network.client;
+    let _trunk = VlanTrunk::new(&pair.network.switch, "lan", &[30])?;
+    let tv = HostSpec::new("tv")
+        .port("lan-30", "lan0")
+        .address("198.19.30.9/24")
+        .gateway("198.19.30.1");
+    let tv = pair.add_host(&tv)?;
     run_on_host(
         laptop,
         "busybox udhcpc -fnq -t 20 -i lan0 -s /bin/true -x hostname:Laptop",

@@ -1,8 +1,5 @@
 //! SNMP, polled with Net-SNMP's tools.
 
-use std::fmt::Display;
-use std::process::Command;
-
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{string_field, u64_field};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
@@ -92,10 +89,7 @@ fn enable_snmp(pair: &Pair) -> Result<()> {
         ];
         lines.extend(settings.map(|it| format!("router pair system snmp user {hash} {it}")));
     }
-    pair.commit_settings(
-        Side::A,
-        &lines.iter().map(String::as_str).collect::<Vec<_>>(),
-    )
+    pair.commit_lines(Side::A, &authority_config(&lines.join("\n")))
 }
 
 pub(super) fn snmp_serves_each_node_read_only_to_allowed_pollers(sandbox: &Sandbox) -> Result<()> {
@@ -235,16 +229,11 @@ pub(super) fn a_missing_killed_or_hung_snmpd_is_reported_and_restarted(
 ) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox)?;
     let (side, member) = (active.other(), Member::Node(active.other()));
-    let [file, program] = ["node.toml", "snmpd"].map(|it| pair.member_dir(member).join(it));
+    let program = pair.member_dir(member).join("snmpd");
     pair.terminate(member)?;
-    std::fs::write(
-        &file,
-        format!(
-            "snmpd-program = \"{}\"\n{}",
-            program.display(),
-            std::fs::read_to_string(&file)?
-        ),
-    )?;
+    pair.instance(member).edit_file("node.toml", |text| {
+        format!("snmpd-program = \"{}\"\n{text}", program.display())
+    })?;
     pair.start(member)?;
     pair.wait_until_ready()?;
     enable_snmp(&pair)?;

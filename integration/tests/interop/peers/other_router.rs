@@ -3,24 +3,25 @@
 mod keepalived;
 mod vrrpd;
 
-use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::reply::u64_field;
+use integration::{Pair, wait};
 use lab::cluster::Member;
-use lab::host::{Host, NetChange};
-use lab::link::{LinkFault, PortConfig};
+use lab::host::Host;
+use lab::link::LinkFault;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::{HostSpec, LanOrWan};
 use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::{TANDEM_BINARY, json_u64_or_zero};
+use crate::router;
 use keepalived::VrrpMode;
 
 pub(crate) use keepalived::Keepalived;
@@ -51,73 +52,40 @@ pub(crate) trait ThirdPartyRouter: Sized {
 }
 
 pub(crate) fn router_stays_backup_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     pair.kill(Member::Node(active.other()))?;
     let other = R::start(&pair, 50)?;
     check_other_stays_backup(&other, &mut pair, active)
 }
 
 pub(crate) fn router_hands_over_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| {
-        let mut text = text.to_owned();
-        for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
-            let vrrp =
-                format!("config authority router pair node {node} device-interface lan vrrp");
-            let _infallible = writeln!(
-                text,
-                "{vrrp} other-router 192.0.2.{OTHER_ROUTER_HOST_NUMBER}"
-            );
-            let _infallible = writeln!(text, "{vrrp} other-router {OTHER_ROUTER_LINK_LOCAL}");
-        }
-        text
-    };
-    let options = PairOptions {
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, options)?;
+    let other = "router pair node NODE device-interface lan vrrp other-router";
+    let settings =
+        format!("{other} 192.0.2.{OTHER_ROUTER_HOST_NUMBER}\n{other} {OTHER_ROUTER_LINK_LOCAL}");
+    let mut pair = Pair::build(sandbox, router().settings(&settings))?;
     let other = R::start(&pair, 200)?;
     check_takeover_from_other_router(&other, &mut pair).map(drop)
 }
 
 pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| {
-        let mut text = text.to_owned();
-        for (node, half) in [("a", 3), ("b", 2)]
-            .into_iter()
-            .filter(|_| name == "site.conf")
-        {
-            for peer in [
-                lan_ipv4_and_ipv6_addresses(half),
-                lan_ipv4_and_ipv6_addresses(OTHER_ROUTER_HOST_NUMBER),
-            ]
+    let mut spec = router();
+    for (node, half) in [("a", 3), ("b", 2)] {
+        for peer in [half, OTHER_ROUTER_HOST_NUMBER]
+            .map(lan_ipv4_and_ipv6_addresses)
             .concat()
-            {
-                let vrrp =
-                    format!("config authority router pair node {node} device-interface lan vrrp");
-                let _infallible = writeln!(text, "{vrrp} unicast-peer {peer}");
-            }
+        {
+            spec = spec.settings(&format!(
+                "router pair node {node} device-interface lan vrrp unicast-peer {peer}"
+            ));
         }
-        text
-    };
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    }
+    let mut pair = Pair::build(sandbox, spec)?;
     let better = Keepalived::start_in_mode(VrrpMode::Unicast, &pair, 200)?;
     let active = check_takeover_from_other_router(&better, &mut pair)?;
     drop(better);
 
     let standby = active.other();
-    pair.network.cut(
-        standby,
-        &pair.network.node(standby).lan,
-        LinkFault::MulticastBlocked,
-    )?;
+    pair.cut_link(standby, LanOrWan::Lan, LinkFault::MulticastBlocked)?;
     // The standby counts advertisements for the other peer as invalid, as long as they are sent in broadcast frames.
     let are_broadcast = |expected: bool| {
         let [four, six] = lan_vrrp_counters_v4_v6(&pair, standby, "adverts_invalid")?;
@@ -135,14 +103,12 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
 
 /// Checks that Tandem, as the VRRP address owner, preempts keepalived although `preempt` is not configured.
 pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let home = pair.member_dir(Member::Node(Side::A));
-    let [bootstrap, _] = lab::topology::single::node_files(&home, "raw", "auto", 1);
-    std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
-    std::fs::write(
-        home.join("site.conf"),
-        include_str!("other_router/owner.conf"),
-    )?;
+    let owner = router()
+        .named("lab", "single")
+        .standalone("a")
+        .node_keys("port = \"raw\"")
+        .config(include_str!("other_router/owner.conf"));
+    let mut pair = Pair::build(sandbox, owner)?;
     let other = Keepalived::start(&pair, 254)?;
     other.wait_for_state("Master")?;
     pair.start(Member::Node(Side::A))?;
@@ -152,7 +118,7 @@ pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Resul
 
 /// Checks that `show ha` reports a router that uses VRRP version 2, which is keepalived's default.
 pub(crate) fn vrrpv2_router_is_reported_by_show_ha(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     let other = Keepalived::start_in_mode(VrrpMode::VersionTwo, &pair, 50)?;
     // keepalived ignores the version 3 advertisements and becomes master.
     other.wait_for_state("Master")?;
@@ -196,9 +162,7 @@ fn check_takeover_from_other_router(
     pair: &mut Pair,
 ) -> Result<Side> {
     other.wait_for_state("Master")?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    pair.start_members()?;
     for side in Side::BOTH {
         wait_for_vrrp_advertisements(pair, side)?;
     }
@@ -250,9 +214,7 @@ fn lan_vrrp_counters_v4_v6(pair: &Pair, side: Side, counter: &str) -> Result<[u6
         .into_iter()
         .flatten()
         .filter(|router| router.get("interface") == Some(&"lan".into()));
-    let counts: Vec<_> = lan
-        .map(|router| json_u64_or_zero(router, counter))
-        .collect();
+    let counts: Vec<_> = lan.map(|router| u64_field(router, counter)).collect();
     counts.try_into().ok().with_context(|| reply.to_string())
 }
 
@@ -276,14 +238,7 @@ fn lan_ipv4_and_ipv6_addresses(last: u8) -> [IpAddr; 2] {
 
 /// Creates the third-party router's host and connects it to the LAN.
 fn create_router_host(pair: &Pair, name: &str) -> Result<Host> {
-    let host = Host::new(name)?;
-    pair.network
-        .switch
-        .connect(&host, PortConfig::new("lan", "lan0"))?;
     let [v4, v6] = lan_ipv4_and_ipv6_addresses(OTHER_ROUTER_HOST_NUMBER);
-    host.apply(&[
-        NetChange::Address("lan0", ip_prefix(v4, 24)),
-        NetChange::Address("lan0", ip_prefix(v6, 64)),
-    ])?;
-    Ok(host)
+    let host = HostSpec::new(name).port("lan", "lan0");
+    pair.add_host(&host.addresses([ip_prefix(v4, 24), ip_prefix(v6, 64)]))
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::flows::authority_config;
 use integration::routes::RouteProbe;
 use integration::wait;
 use lab::cluster::Member;
 use lab::pppoe::{Authentication, CONCENTRATOR_NAME, PASSWORD, SESSION_DEVICE};
 use lab::sandbox::Sandbox;
+use lab::site::authority_config;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, WAN_ADDRESS};
 
@@ -31,7 +31,7 @@ pub(super) fn dials_and_forwards(sandbox: &Sandbox) -> Result<()> {
 pub(super) fn redials_when_the_provider_ends_restarts_or_renumbers(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    RigOptions::with_settings(format!("{UPLINK} pppoe echo-failures 4")).run(sandbox, |rig| {
+    RigOptions::with_settings(&format!("{UPLINK} pppoe echo-failures 4")).run(sandbox, |rig| {
         let active = rig.start()?;
         let epoch = rig.pair.ha_status(active)?.epoch;
         let mut connection = rig.connect()?;
@@ -86,7 +86,7 @@ pub(super) fn silent_provider_is_reported_and_causes_no_failover(sandbox: &Sandb
 }
 
 pub(super) fn traffic_keeps_a_session_without_echo_replies(sandbox: &Sandbox) -> Result<()> {
-    RigOptions::with_settings(format!("{UPLINK} pppoe echo-failures 4")).run(sandbox, |rig| {
+    RigOptions::with_settings(&format!("{UPLINK} pppoe echo-failures 4")).run(sandbox, |rig| {
         let active = rig.start()?;
         let flow = RouteProbe::start(&rig.pair, SERVER.into())?;
         flow.wait_for_reply()?;
@@ -102,7 +102,7 @@ pub(super) fn traffic_keeps_a_session_without_echo_replies(sandbox: &Sandbox) ->
 pub(super) fn session_shares_its_address_with_the_lan(sandbox: &Sandbox) -> Result<()> {
     let lan = UPLINK.replace("wan", "lan");
     let settings = format!("{lan} address {WAN_ADDRESS} prefix-length 29");
-    RigOptions::with_settings(settings).run(sandbox, |rig| {
+    RigOptions::with_settings(&settings).run(sandbox, |rig| {
         rig.start()?;
         rig.connect()?;
         let client = &rig.pair.network.client;
@@ -121,10 +121,10 @@ pub(super) fn rejected_password_is_reported_and_corrected_by_a_commit(
     options.run(sandbox, |rig| {
         let started = wait::monotonic_now();
         rig.provider.set_password(NEW_PASSWORD);
-        rig.start_members()?;
+        rig.pair.start_members()?;
         let active = rig.pair.wait_until_ready()?;
         rig.wait_for_reported_error("the provider rejected the")?;
-        rig.commit(
+        rig.pair.commit_lines(
             active,
             &authority_config(&format!("{UPLINK} pppoe password {NEW_PASSWORD}")),
         )?;
@@ -162,7 +162,7 @@ pub(super) fn removal_under_traffic_ends_the_session(sandbox: &Sandbox) -> Resul
         let removal =
             authority_config(&format!("{UPLINK} pppoe")).replace("config ", "delete config ");
         let address = authority_config(&format!("{UPLINK} address {WAN_ADDRESS} prefix-length 24"));
-        rig.commit(active, &(removal + &address))?;
+        rig.pair.commit_lines(active, &(removal + &address))?;
         wait::until_true("the router's PADT", || {
             Ok(rig.provider.counters().sessions_ended_by_client == 1)
         })?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::sockets::Connection;
 use integration::wait;
 use lab::cluster::Member;
 use lab::load::ECHO_PORT;
@@ -12,7 +13,7 @@ use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, RedundancyGroupLayout, Side};
 use lab::traffic::{EchoServer, UdpProbe, unix_nanos};
 
-use super::rig::{Connection, Rig, RigOptions, UPLINK};
+use super::rig::{Rig, RigOptions, UPLINK, pppoe_router};
 
 /// The modem's untagged network. A redundancy group needs one network that carries VRRP.
 const MODEM_NETWORK_CONFIG: &str = "\
@@ -84,10 +85,7 @@ pub(super) fn session_survives_ten_node_failures(sandbox: &Sandbox) -> Result<()
 }
 
 pub(super) fn session_survives_a_lost_quorum_and_a_cold_start(sandbox: &Sandbox) -> Result<()> {
-    let options = RigOptions {
-        quorum_mode: QuorumMode::Freeze,
-        ..RigOptions::default()
-    };
+    let options = RigOptions::with_router(pppoe_router().quorum(QuorumMode::Freeze));
     options.run(sandbox, |rig| {
         let first = rig.start()?;
         let second = first.other();
@@ -103,8 +101,8 @@ pub(super) fn session_survives_a_lost_quorum_and_a_cold_start(sandbox: &Sandbox)
         rig.connect()?;
         wait_for_echo_reply(rig)?;
         rig.pair.power_off(second)?;
-        rig.power_on(second)?;
-        rig.power_on(first)?;
+        rig.pair.power_on(second)?;
+        rig.pair.power_on(first)?;
         rig.wait_until_protected()?;
         rig.connect()?;
         rig.expect_sessions(2)
@@ -120,7 +118,7 @@ pub(super) fn standby_dials_if_the_session_ended_during_the_failover(
         rig.pair.power_off(active)?;
         rig.wait_for_session(active.other())?;
         rig.connect()?;
-        rig.power_on(active)?;
+        rig.pair.power_on(active)?;
         rig.wait_until_protected()?;
         rig.expect_sessions(2)
     })
@@ -128,10 +126,7 @@ pub(super) fn standby_dials_if_the_session_ended_during_the_failover(
 
 /// The nodes lose each other on the HA links and the LAN, while both still reach the provider.
 pub(super) fn two_active_nodes_agree_on_one_session(sandbox: &Sandbox) -> Result<()> {
-    let options = RigOptions {
-        quorum_mode: QuorumMode::Freeze,
-        ..RigOptions::default()
-    };
+    let options = RigOptions::with_router(pppoe_router().quorum(QuorumMode::Freeze));
     options.run(sandbox, |rig| {
         let standby = rig.start()?.other();
         let mut connection = rig.connect()?;
@@ -158,10 +153,11 @@ pub(super) fn two_active_nodes_agree_on_one_session(sandbox: &Sandbox) -> Result
 
 /// One node is active on the LAN and the other on the line, so every packet crosses the HA links.
 pub(super) fn session_works_through_the_peer(sandbox: &Sandbox) -> Result<()> {
-    let mut options = RigOptions::with_settings(format!("{MODEM_NETWORK_CONFIG}{UPLINK} vlan 7"));
-    (options.group_layout, options.provider.vlan) = (RedundancyGroupLayout::PerInterface, 7);
+    let mut options = RigOptions::with_settings(&format!("{MODEM_NETWORK_CONFIG}{UPLINK} vlan 7"));
+    options.router = options.router.groups(RedundancyGroupLayout::PerInterface);
+    options.provider.vlan = 7;
     options.run(sandbox, |rig| {
-        rig.start_members()?;
+        rig.pair.start_members()?;
         wait::until_true("node b to have the line", || {
             Ok(rig
                 .uplink(Side::A)?
@@ -186,7 +182,7 @@ fn fail_and_restart_active_node(rig: &mut Rig, connection: &mut Connection) -> R
     rig.pair.power_off(active)?;
     connection.transfer("after the failover")?;
     wait_for_echo_reply(rig)?;
-    rig.power_on(active)?;
+    rig.pair.power_on(active)?;
     rig.expect_sessions(1)
 }
 

@@ -1,19 +1,19 @@
 //! Packet sizes, the fast paths and invalid frames.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::flows::authority_config;
-use integration::sockets::{bind_udp, udp_round_trip};
+use integration::sockets::{Connection, bind_udp, udp_round_trip};
 use integration::wait;
 use lab::host::NetChange;
 use lab::pppoe::codec::{DISCOVERY, Frame, SESSION};
 use lab::pppoe::{DEFAULT_MTU, SESSION_DEVICE};
 use lab::sandbox::Sandbox;
+use lab::site::authority_config;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use socket2::SockRef;
 use types::MacAddr;
 
-use super::rig::{Connection, Rig, RigOptions, UPLINK};
+use super::rig::{Rig, RigOptions, UPLINK, pppoe_router};
 use crate::gateway::fast_path::{expect_mostly_offloaded, kernel_and_user_space_packets};
 use crate::gateway::run_on_host;
 
@@ -22,16 +22,13 @@ const TCP_OVERHEAD_BYTES: u32 = 52;
 const UDP_OVERHEAD_BYTES: usize = 28;
 
 pub(super) fn bulk_transfers_take_the_tc_fast_path_on_a_vlan(sandbox: &Sandbox) -> Result<()> {
-    let mut options = RigOptions::with_settings(format!("{UPLINK} vlan 7"));
+    let mut options = RigOptions::with_settings(&format!("{UPLINK} vlan 7"));
     options.provider.vlan = 7;
     options.run(sandbox, |rig| check_fast_path(rig, "tc"))
 }
 
 pub(super) fn bulk_transfers_take_the_xdp_fast_path(sandbox: &Sandbox) -> Result<()> {
-    let options = RigOptions {
-        fast_path: "xdp",
-        ..RigOptions::default()
-    };
+    let options = RigOptions::with_router(pppoe_router().fast_path("xdp"));
     options.run(sandbox, |rig| {
         rig.pair.network.enable_xdp_redirect()?;
         check_fast_path(rig, "xdp")
@@ -39,7 +36,7 @@ pub(super) fn bulk_transfers_take_the_xdp_fast_path(sandbox: &Sandbox) -> Result
 }
 
 pub(super) fn full_size_packets_pass_with_rfc_4638(sandbox: &Sandbox) -> Result<()> {
-    let mut options = RigOptions::with_settings(format!("{UPLINK} mtu 1500"));
+    let mut options = RigOptions::with_settings(&format!("{UPLINK} mtu 1500"));
     options.provider.mtu = 1_500;
     options.run(sandbox, |rig| {
         let network = &rig.pair.network;
@@ -57,7 +54,8 @@ pub(super) fn full_size_packets_pass_with_rfc_4638(sandbox: &Sandbox) -> Result<
         rig.expect_sessions(1)?;
 
         for mtu in [DEFAULT_MTU, 1_500] {
-            rig.commit(active, &authority_config(&format!("{UPLINK} mtu {mtu}")))?;
+            rig.pair
+                .commit_lines(active, &authority_config(&format!("{UPLINK} mtu {mtu}")))?;
             for side in [Side::A, Side::B] {
                 wait::until_true("the device and the session to follow the setting", || {
                     let link = run_on_host(&rig.pair.network.node(side).host, "ip link show wan0")?;

@@ -1,55 +1,52 @@
 //! The pair and its provider, and the checks that the cases share.
 
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::flows::authority_config;
 use integration::reply::{array_field, string_field};
-use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::sockets::{Connection, connect_client_to_server};
+use integration::{Pair, wait};
 use lab::pppoe::{AccessConcentrator, ConcentratorOptions};
 use lab::sandbox::Sandbox;
+use lab::site::{RouterSpec, Site, scenario};
+use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, WAN_ADDRESS};
 use lab::topology::pppoe::{provider_options, start_provider, with_pppoe_uplink};
-use lab::topology::{QuorumMode, RedundancyGroupLayout, Side};
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
-use crate::gateway::with_fast_path;
+use crate::router;
 
-/// The path of the uplink on both nodes, for [`authority_config`].
+/// The path of the uplink on both nodes, for [`RouterSpec::settings`].
 pub(super) const UPLINK: &str = "router pair node NODE device-interface wan network-interface wan";
 /// The address that the provider assigns in place of [`WAN_ADDRESS`].
 pub(super) const NEW_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 19, 113, 77);
 
+/// The default router with a PPPoE uplink.
+pub(super) fn pppoe_router() -> RouterSpec {
+    router()
+        .vrrp_interval_ms(250)
+        .edit_config(with_pppoe_uplink)
+}
+
 pub(super) struct RigOptions {
-    /// More configuration, for [`authority_config`].
-    pub(super) settings: String,
+    pub(super) router: RouterSpec,
     pub(super) provider: ConcentratorOptions,
-    pub(super) quorum_mode: QuorumMode,
-    pub(super) group_layout: RedundancyGroupLayout,
-    pub(super) fast_path: &'static str,
 }
 
 impl Default for RigOptions {
     fn default() -> Self {
-        Self {
-            settings: String::new(),
-            provider: provider_options(),
-            quorum_mode: QuorumMode::Witness,
-            group_layout: RedundancyGroupLayout::SingleGroup,
-            fast_path: "auto",
-        }
+        Self::with_router(pppoe_router())
     }
 }
 
 impl RigOptions {
-    pub(super) fn with_settings(settings: String) -> Self {
-        Self {
-            settings,
-            ..Self::default()
-        }
+    pub(super) fn with_router(router: RouterSpec) -> Self {
+        let provider = provider_options();
+        Self { router, provider }
+    }
+
+    pub(super) fn with_settings(settings: &str) -> Self {
+        Self::with_router(pppoe_router().settings(settings))
     }
 
     /// Builds the network, starts the provider and runs `script`. Prints the state of both ends if it fails.
@@ -58,26 +55,16 @@ impl RigOptions {
         sandbox: &Sandbox,
         script: impl FnOnce(&mut Rig) -> Result<()>,
     ) -> Result<()> {
-        let rewrite = |name: &str, text: &str| match name {
-            "site.conf" => with_pppoe_uplink(text) + &authority_config(&self.settings),
-            _ => with_fast_path(self.fast_path, name, text),
-        };
-        let options = PairOptions {
-            vrrp_interval_ms: 250,
-            quorum_mode: self.quorum_mode,
-            group_layout: self.group_layout,
-            rewrite_generated_file: &rewrite,
-        };
-        let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, options)?;
+        let pair = Pair::build(sandbox, self.router)?;
         let mut rig = Rig {
             provider: start_provider(&pair.network, self.provider)?,
             pair,
             public_address: WAN_ADDRESS,
-            quorum_mode: self.quorum_mode,
         };
-        script(&mut rig)
-            .and_then(|()| rig.pair.check_running())
-            .inspect_err(|_| rig.print_failure_report())
+        scenario::supervise(&mut rig, script).inspect_err(|_| {
+            let (session, counters) = (rig.provider.session(), rig.provider.counters());
+            println!("provider: {session:?}, {counters:?}");
+        })
     }
 }
 
@@ -85,26 +72,19 @@ pub(super) struct Rig {
     pub(super) pair: Pair,
     pub(super) provider: AccessConcentrator,
     public_address: Ipv4Addr,
-    quorum_mode: QuorumMode,
+}
+
+impl AsMut<Site> for Rig {
+    fn as_mut(&mut self) -> &mut Site {
+        &mut self.pair
+    }
 }
 
 impl Rig {
     /// Starts all members, waits until the pair has dialed and is protected, and returns the active side.
     pub(super) fn start(&mut self) -> Result<Side> {
-        self.start_members()?;
+        self.pair.start_members()?;
         self.wait_until_protected()
-    }
-
-    pub(super) fn start_members(&mut self) -> Result<()> {
-        self.quorum_mode
-            .members()
-            .iter()
-            .try_for_each(|it| self.pair.start(*it))
-    }
-
-    pub(super) fn power_on(&mut self, side: Side) -> Result<()> {
-        self.pair.network.restore_all_node_links(side)?;
-        self.pair.start(Member::Node(side))
     }
 
     /// Ends the session, and makes the provider assign [`NEW_ADDRESS`].
@@ -166,11 +146,7 @@ impl Rig {
 
     /// The PPPoE uplink's entry in `show uplinks`.
     pub(super) fn uplink(&self, side: Side) -> Result<Value> {
-        let uplinks = self.pair.show_nonempty_array(side, "uplinks", "uplinks")?;
-        uplinks
-            .into_iter()
-            .find(|it| string_field(it, "name") == "wan")
-            .context("no uplink wan")
+        self.pair.uplink(side, "wan")
     }
 
     /// Opens a TCP connection to the server, which must see the assigned address, and transfers data on it.
@@ -206,58 +182,5 @@ impl Rig {
             "expected only valid PPPoE frames from one MAC address: {seen:?}"
         );
         Ok(())
-    }
-
-    /// Commits the shell commands in `lines`.
-    pub(super) fn commit(&self, side: Side, lines: &str) -> Result<()> {
-        let words: Vec<_> = ["shell"]
-            .into_iter()
-            .chain(lines.lines())
-            .chain(["commit"])
-            .collect();
-        self.pair
-            .run_cli(side, &words)?
-            .expect_success("is committed")
-    }
-
-    fn print_failure_report(&self) {
-        println!(
-            "provider: {:?}, {:?}",
-            self.provider.session(),
-            self.provider.counters()
-        );
-        for side in Side::BOTH {
-            for view in ["ha", "uplinks", "drops"] {
-                let output = self
-                    .pair
-                    .run_cli(side, &["show", view])
-                    .map_or_else(|it| it.to_string(), |it| it.text);
-                println!("{}# tandem show {view}\n{output}", side.name());
-            }
-            println!("{}", self.pair.log_tail(Member::Node(side), 20));
-        }
-    }
-}
-
-/// Both ends of a TCP connection.
-pub(super) struct Connection {
-    pub(super) client: TcpStream,
-    pub(super) server: TcpStream,
-}
-
-impl Connection {
-    /// Returns the connection after a first transfer.
-    pub(super) fn checked(client: TcpStream, server: TcpStream) -> Result<Self> {
-        server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
-        let mut connection = Self { client, server };
-        connection.transfer("on a new connection")?;
-        Ok(connection)
-    }
-
-    /// Transfers verified data in both directions. `when` completes the error message.
-    pub(super) fn transfer(&mut self, when: &str) -> Result<()> {
-        check_two_way_bulk_transfer(&mut self.client, &mut self.server)
-            .with_context(|| format!("the transfer {when} failed"))
     }
 }

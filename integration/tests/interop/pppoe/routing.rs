@@ -4,16 +4,15 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bind_udp, connect_tcp, listen_tcp, udp_round_trip};
+use integration::sockets::{Connection, bind_udp, connect_tcp, listen_tcp, udp_round_trip};
 use integration::wait;
 use lab::host::Host;
-use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
+use lab::topology::PairNetwork;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
-use lab::topology::{PairNetwork, Side};
 
-use super::rig::{Connection, NEW_ADDRESS, Rig, RigOptions, UPLINK};
-use crate::gateway::run_on_host;
+use super::rig::{NEW_ADDRESS, Rig, RigOptions, UPLINK};
 use crate::site::{Dnsmasq, REMOTE_SITE_HOST, RemoteSite};
 
 const FORWARDED_PORT: u16 = 8080;
@@ -63,17 +62,17 @@ pub(super) fn port_forward_and_peer_follow_a_takeover_and_a_new_address(
     let settings = format!(
         "{FORWARD_AND_PEER_CONFIG}{UPLINK} inter-router-security sites\n{UPLINK} adjacency 198.18.200.9 remote peer remote"
     );
-    RigOptions::with_settings(settings).run(sandbox, |rig| {
+    RigOptions::with_settings(&settings).run(sandbox, |rig| {
         let PairNetwork {
             switch,
             server,
             client,
             ..
         } = &rig.pair.network;
-        switch.add_bridge("backbone")?;
-        switch.connect(server, PortConfig::new("backbone", "eth1"))?;
-        run_on_host(server, "ip address add 198.18.200.2/24 dev eth1")?;
-        server.enable_forwarding()?;
+        let backbone = HostSpec::new("server")
+            .port("backbone", "eth1")
+            .address("198.18.200.2/24");
+        backbone.forwarding().extend(server, switch)?;
         let remote = RemoteSite::start(switch, "backbone", sandbox.directory())?;
         let remote_server = listen_tcp(&remote.host, REMOTE_SITE_HOST.into())?;
         let web_server = client.run(|| TcpListener::bind((CLIENT, FORWARDED_PORT)))??;
@@ -111,7 +110,7 @@ pub(super) fn port_forward_and_peer_follow_a_takeover_and_a_new_address(
 pub(super) fn dhcp_uplink_carries_the_traffic_while_the_session_is_down(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    RigOptions::with_settings(CABLE_CONFIG.to_owned()).run(sandbox, |rig| {
+    RigOptions::with_settings(CABLE_CONFIG).run(sandbox, |rig| {
         let (cable, _dhcp_server) = start_cable_provider(rig)?;
         let active = rig.start()?;
         wait_for_new_flows_through(rig, &rig.pair.network.server, WAN_ADDRESS)?;
@@ -142,21 +141,13 @@ fn connect(host: &Host, target: SocketAddr, listener: &TcpListener) -> Result<Co
 
 /// Connects both nodes to a provider with a DHCP server, and gives both providers the address [`INTERNET_HOST`].
 fn start_cable_provider(rig: &Rig) -> Result<(Host, Dnsmasq)> {
-    let (network, cable) = (&rig.pair.network, Host::new("cable")?);
-    network.switch.add_bridge("cable")?;
-    for host in [
-        &cable,
-        &network.node(Side::A).host,
-        &network.node(Side::B).host,
-    ] {
-        network
-            .switch
-            .connect(host, PortConfig::new("cable", "cable0"))?;
-    }
-    run_on_host(&cable, "ip address add 198.51.100.10/24 dev cable0")?;
-    for host in [&cable, &network.server] {
-        run_on_host(host, &format!("ip address add {INTERNET_HOST}/32 dev lo"))?;
-    }
+    rig.pair.add_segment("cable", "cable0")?;
+    let cable = HostSpec::new("cable")
+        .address(INTERNET_HOST)
+        .port("cable", "cable0")
+        .address("198.51.100.10/24");
+    let cable = rig.pair.add_host(&cable)?;
+    rig.pair.network.server.add_address("lo", INTERNET_HOST)?;
     let options = format!(
         "--port=0 --no-ping --leasefile-ro --dhcp-range={CABLE_ADDRESS},{CABLE_ADDRESS},1h"
     );

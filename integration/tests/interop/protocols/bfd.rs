@@ -14,7 +14,7 @@ use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use super::restarts::{Takeover, move_active_role, wait_for_stale_route_removal};
 use super::{
     EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, OSPF_LAN_CONFIG, build_pair_with_routing,
-    expand_config_abbreviations, start_members, start_with_provider,
+    expand_config_abbreviations, start_with_provider,
 };
 
 /// Three BGP sessions and an OSPF adjacency. Their own timers are too slow to detect a failure while a test waits.
@@ -223,7 +223,7 @@ impl BfdSite {
             }
         };
         let site = Self {
-            active: start_members(&mut pair)?,
+            active: pair.start_and_wait()?,
             pair,
             provider,
         };
@@ -243,8 +243,7 @@ impl BfdSite {
             self.active = move_active_role(&mut self.pair, previous, takeover)?;
             self.pair.wait_until_active(self.active)?;
             if takeover != Takeover::Switchover {
-                self.pair.network.restore_all_node_links(previous)?;
-                self.pair.start(Member::Node(previous))?;
+                self.pair.power_on(previous)?;
             }
             let sweep = wait_for_stale_route_removal(&self.pair, self.active)?;
             ensure!(u64_field(&sweep, "swept") == 0, "{sweep}");

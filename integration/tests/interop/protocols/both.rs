@@ -6,12 +6,12 @@ use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
-use lab::site::SiteSpec;
+use lab::site::{Fault, SiteSpec};
 use lab::topology::{Side, dual_router};
 
 use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use super::{
-    BGP_CONFIG, EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, expect_no_frr_restart_or_error, router,
+    BGP_CONFIG, EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, expect_no_frr_restart_or_error,
     start_with_provider,
 };
 use crate::router;
@@ -58,8 +58,7 @@ B neighbor 203.0.113.10 bfd interval 200
     pair.wait_for_ha_verdict(first, "protected")?;
 
     let withdrawals = provider.withdrawal_count(LAN_PREFIX);
-    pair.power_off(first)?;
-    pair.wait_until_active(second)?;
+    pair.fail_over(first, Fault::PowerCut)?;
     probe.wait_for_reply()?;
     // BFD withdraws the dead node's path long before the BGP hold time expires.
     wait::until("BFD to miss the dead node", || {

@@ -10,17 +10,17 @@ use integration::packages::find_program;
 use integration::reply::{array_field, string_field, u64_field};
 use integration::routes::{REMOTE_HOST, REMOTE_HOST_V6};
 use integration::{Pair, sockets, wait};
-use lab::host::{Host, NetChange};
-use lab::link::PortConfig;
+use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT_V6, WAN_ADDRESS_V6, ip_prefix};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::restarts::{Takeover, move_active_role, wait_for_stale_route_removal};
-use super::{OSPF_CONFIG, build_pair_with_routing, expand_config_abbreviations, start_members};
+use super::{OSPF_CONFIG, build_pair_with_routing, expand_config_abbreviations};
 
 const BGP_CONFIG: &str = "
 B local-as 64500
@@ -118,7 +118,7 @@ impl Site {
         let mut pair = build_pair_with_routing(sandbox, &[&lines])?;
         let early = Router::start(&pair, 11, &bird_config(protocol, Some(early_paths)))?;
         let late = Router::start(&pair, 12, &bird_config(protocol, None))?;
-        let active = start_members(&mut pair)?;
+        let active = pair.start_and_wait()?;
         wait_for_stale_route_removal(&pair, active)?;
         let mut site = Self {
             early,
@@ -266,25 +266,17 @@ impl Router {
     /// Starts a router whose IPv4, IPv6 and link-local addresses end with `number`.
     fn start(pair: &Pair, number: u8, config: &str) -> Result<Self> {
         let (name, directory) = (format!("router{number}"), pair.directory());
-        let host = Host::new(&name)?;
-        let port = PortConfig::new("wan", "wan0");
-        pair.network.switch.connect(&host, port)?;
         // The link-local address follows from the MAC address.
         let mac = format!("02:00:00:00:09:{number}").parse()?;
-        host.apply(&[
-            NetChange::Down("wan0"),
-            NetChange::Mac("wan0", mac),
-            NetChange::Up("wan0"),
-            NetChange::Up("lo"),
-            NetChange::Address("lo", ip_prefix(REMOTE_HOST, 32)),
-            NetChange::Address("lo", ip_prefix(REMOTE_HOST_V6, 128)),
-            NetChange::Address("wan0", format!("203.0.113.{number}/24").parse()?),
-            NetChange::Address("wan0", format!("2001:db8:2::{number}/64").parse()?),
-            NetChange::Route {
-                to: ip_prefix(CLIENT_V6, 64),
-                via: WAN_ADDRESS_V6.into(),
-            },
-        ])?;
+        let host = HostSpec::new(&name)
+            .address(REMOTE_HOST)
+            .address(REMOTE_HOST_V6)
+            .port("wan", "wan0")
+            .mac(mac)
+            .address(format!("203.0.113.{number}/24"))
+            .address(format!("2001:db8:2::{number}/64"))
+            .route(ip_prefix(CLIENT_V6, 64), WAN_ADDRESS_V6);
+        let host = pair.add_host(&host)?;
         let mut sockets = Vec::new();
         for address in SHARED_ADDRESSES {
             let socket = wait::until("the address", || {

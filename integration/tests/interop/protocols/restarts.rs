@@ -195,8 +195,7 @@ pub(super) fn check_twenty_bgp_takeovers(
         std::thread::sleep(Duration::from_millis(round % 3 * 1_500));
         provider.signal(Signal::SIGCONT)?;
         if takeover == Takeover::NodeFailure {
-            pair.network.restore_all_node_links(active.other())?;
-            pair.start(Member::Node(active.other()))?;
+            pair.power_on(active.other())?;
         }
         let sweep = wait_for_stale_route_removal(&pair, active)?;
         let withdrawals =

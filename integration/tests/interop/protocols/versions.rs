@@ -3,14 +3,14 @@
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, wait};
+use integration::Pair;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use super::{BGP_CONFIG, expand_config_abbreviations};
-use crate::TANDEM_BINARY;
+use crate::router;
 
 pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandbox) -> Result<()> {
     let directory = sandbox.directory().join("old-frr");
@@ -18,27 +18,14 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
     std::fs::create_dir(&directory)?;
     std::fs::write(&zebra, "#!/bin/sh\necho zebra version 7.5.1\n")?;
     std::fs::set_permissions(&zebra, PermissionsExt::from_mode(0o755))?;
-    let edit = |name: &str, text: &str| match name {
-        "node.toml" => format!("frr-directory = \"{}\"\n{text}", directory.display()),
-        _ => {
-            text.to_owned()
-                + &expand_config_abbreviations(&format!("I router-id 203.0.113.1{BGP_CONFIG}"))
-        }
-    };
-    let (pair, _) = Pair::start_all(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
+    let spec = router()
+        .node_keys(&format!("frr-directory = \"{}\"", directory.display()))
+        .more_config(&expand_config_abbreviations(&format!(
+            "I router-id 203.0.113.1{BGP_CONFIG}"
+        )));
+    let (pair, _) = Pair::launch(sandbox, spec)?;
     for side in Side::BOTH {
-        wait::until("the verdict to name the version", || {
-            let verdict = pair.show(side, "ha")?.to_string();
-            ensure!(verdict.contains("found 7.5, need 8.4 to 10"), "{verdict}");
-            Ok(Some(()))
-        })?;
+        pair.wait_for_show_text(side, "ha", "found 7.5, need 8.4 to 10")?;
         let log = pair.log_tail(Member::Node(side), 1_000);
         ensure!(!log.contains("zebra exited"), "{log}");
     }

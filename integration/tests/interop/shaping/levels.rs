@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 use integration::capture::Capture;
-use integration::flows::authority_config;
 use integration::sockets::{
     check_two_way_bulk_transfer, connect_client_to_server, connect_tcp, listen_tcp,
 };
@@ -10,16 +9,17 @@ use integration::{Pair, wait};
 use lab::host::Host;
 use lab::link::{DirectLink, LinkFault};
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, SERVER_V6};
 use lab::topology::pppoe::{provider_options, start_provider, with_pppoe_uplink};
 
 use super::rig::{
-    DOWNLOAD_QUEUE, WAN, build_pair, commit, expect_shaped, queue_counter, set_rates,
-    start_members, start_pair,
+    DOWNLOAD_QUEUE, WAN, commit, expect_shaped, queue_counter, set_rates, shaping_router,
+    start_pair,
 };
 use crate::gateway::fast_path::{expect_mostly_offloaded, kernel_and_user_space_packets};
-use crate::gateway::{run_on_host, with_fast_path};
+use crate::gateway::run_on_host;
 
 pub(super) fn xdp_level_is_shaped(sandbox: &Sandbox) -> Result<()> {
     check_level(start_pair(sandbox, "xdp")?, Some("xdp"))
@@ -36,12 +36,8 @@ pub(super) fn session_processors_are_shaped(sandbox: &Sandbox) -> Result<()> {
 }
 
 pub(super) fn pnet_port_is_shaped(sandbox: &Sandbox) -> Result<()> {
-    let edit = |name: &str, text: &str| {
-        with_fast_path("off", name, text).replace("fast-path =", "port = \"pnet\"\nfast-path =")
-    };
-    let mut pair = build_pair(sandbox, &edit)?;
-    let active = start_members(&mut pair)?;
-    check_level((pair, active), None)
+    let spec = shaping_router("off").node_keys("port = \"pnet\"");
+    check_level(Pair::launch(sandbox, spec)?, None)
 }
 
 /// Makes the client's uploads reach the node on `side` as GSO frames.
@@ -77,8 +73,7 @@ fn check_level((mut pair, active): (Pair, Side), fast_path: Option<&str>) -> Res
         "firewall rule 1 tenant lan\nfirewall rule 1 action allow\nfirewall rule 1 dscp af41";
     commit(&pair, active, rule)?;
     pair.wait_for_replication(2)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(active.other())?;
+    pair.fail_over(active, Fault::PowerCut)?;
     // The first packets of a changed flow pass through user space.
     for (client, server, _) in &mut connections {
         check_two_way_bulk_transfer(client, server)?;
@@ -126,15 +121,14 @@ pub(super) fn peers_link_is_shaped(sandbox: &Sandbox) -> Result<()> {
 
 pub(super) fn pppoe_on_a_vlan_is_shaped(sandbox: &Sandbox) -> Result<()> {
     for fast_path in ["tc", "off"] {
-        let edit = |name: &str, text: &str| match name {
-            "site.conf" => with_pppoe_uplink(text) + &authority_config(&format!("{WAN} vlan 7")),
-            _ => with_fast_path(fast_path, name, text),
-        };
-        let mut pair = build_pair(sandbox, &edit)?;
+        let spec = shaping_router(fast_path)
+            .edit_config(with_pppoe_uplink)
+            .settings(&format!("{WAN} vlan 7"));
+        let mut pair = Pair::build(sandbox, spec)?;
         let mut options = provider_options();
         options.vlan = 7;
         let provider = start_provider(&pair.network, options)?;
-        let active = start_members(&mut pair)?;
+        let active = pair.start_and_wait()?;
         enable_offloads(&pair, active)?;
         wait::until_true("a session", || {
             Ok(provider.session().is_some_and(|it| it.has_ipv4))

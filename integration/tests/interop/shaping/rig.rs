@@ -3,20 +3,19 @@
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
 
 use anyhow::{Context, Result, ensure};
-use integration::flows::authority_config;
 use integration::reply::u64_field;
 use integration::sockets::check_two_way_bulk_transfer;
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::sandbox::Sandbox;
+use lab::site::{RouterSpec, authority_config};
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::bulk::BulkTransfer;
 use serde_json::Value;
 use types::shaping::LinkDirection;
 
-use crate::TANDEM_BINARY;
-use crate::gateway::{run_on_host, with_fast_path};
+use crate::gateway::run_on_host;
+use crate::router;
 
 pub(super) const WAN: &str = "router pair node NODE device-interface wan network-interface wan";
 pub(super) const UPLOAD_QUEUE: &str = "tandem-ul2";
@@ -26,29 +25,15 @@ const TRANSFER_BYTES: u64 = 512 << 10;
 
 /// Starts a pair without shaping, with this `fast-path` setting.
 pub(super) fn start_pair(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
-    let mut pair = build_pair(sandbox, &|name, text| with_fast_path(fast_path, name, text))?;
+    let mut site = shaping_router(fast_path).site();
     if fast_path == "xdp" {
-        pair.network.enable_xdp_redirect()?;
+        site = site.xdp_redirect();
     }
-    let active = start_members(&mut pair)?;
-    Ok((pair, active))
+    Pair::launch(sandbox, site)
 }
 
-pub(super) fn build_pair(
-    sandbox: &Sandbox,
-    rewrite_generated_file: &dyn Fn(&str, &str) -> String,
-) -> Result<Pair> {
-    let options = PairOptions {
-        vrrp_interval_ms: 250,
-        rewrite_generated_file,
-        ..PairOptions::default()
-    };
-    Pair::build_without_starting(sandbox, TANDEM_BINARY, options)
-}
-
-pub(super) fn start_members(pair: &mut Pair) -> Result<Side> {
-    Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
-    pair.wait_until_ready()
+pub(super) fn shaping_router(fast_path: &str) -> RouterSpec {
+    router().vrrp_interval_ms(250).fast_path(fast_path)
 }
 
 /// Commits `settings`, in which `NODE` stands for both nodes.
@@ -70,12 +55,7 @@ pub(super) fn remove_shaping(pair: &Pair, side: Side) -> Result<()> {
 }
 
 fn run_shell_and_commit(pair: &Pair, side: Side, lines: &str) -> Result<()> {
-    let words: Vec<_> = ["shell"]
-        .into_iter()
-        .chain(lines.lines())
-        .chain(["commit"])
-        .collect();
-    pair.run_cli(side, &words)?.expect_success("is committed")?;
+    pair.commit_lines(side, lines)?;
     // A commit waits only 2 s for the nodes, and a loaded machine can take longer to create the queues.
     wait::until_true("both nodes to apply the commit", || {
         let [a, b] = Side::BOTH.map(|side| pair.show(side, "ha"));
@@ -86,10 +66,9 @@ fn run_shell_and_commit(pair: &Pair, side: Side, lines: &str) -> Result<()> {
 /// Gives the client a further address, which counts as another host.
 pub(super) fn add_host(pair: &Pair, last_byte: u8) -> Result<IpAddr> {
     let address = Ipv4Addr::new(192, 0, 2, last_byte);
-    run_on_host(
-        &pair.network.client,
-        &format!("ip address add {address}/24 dev lan0"),
-    )?;
+    pair.network
+        .client
+        .add_address("lan0", format!("{address}/24"))?;
     Ok(address.into())
 }
 

@@ -8,13 +8,14 @@ pub(super) mod provider;
 use std::fs;
 use std::net::Ipv6Addr;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use ipnet::Ipv6Net;
 use lab::pppoe::{PASSWORD, USER_NAME};
 
-use super::layout::{Lan, SETUP_ARGS};
-use super::machine::tandem_command;
+use super::layout::{Lan, SETUP_OPTIONS};
+use crate::program;
 
 /// The interface ID of each LAN's static host.
 pub(super) const STATIC_HOST_INTERFACE_ID: u16 = 0x80;
@@ -27,10 +28,10 @@ pub(super) fn configuration(directory: &Path) -> Result<String> {
     let [password_file, output_file] = ["password", "setup.conf"].map(|it| directory.join(it));
     fs::write(&password_file, PASSWORD)?;
     let options = format!(
-        "{SETUP_ARGS} --wan-address pppoe --pppoe-user {USER_NAME} --wan-vlan {PPPOE_VLAN} --ipv6 \
+        "setup {SETUP_OPTIONS} --wan-address pppoe --pppoe-user {USER_NAME} --wan-vlan {PPPOE_VLAN} --ipv6 \
          --upload-rate {SHAPED_MBIT_PER_S}mbit --download-rate 100mbit"
     );
-    let mut command = tandem_command();
+    let mut command = Command::new(program());
     command.args(options.split(' '));
     command.arg("--pppoe-password-file").arg(password_file);
     let output = command.arg("--output").arg(&output_file).output()?;

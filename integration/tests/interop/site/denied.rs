@@ -60,10 +60,7 @@ impl DeniedTraffic {
             let desk = target.lan.address(STATIC_HOST_NUMBER);
             let mut addresses = vec![IpAddr::from(desk)];
             for provider in &topology.providers {
-                run_on_host(
-                    &provider.host,
-                    &format!("ip route add {desk} via {}", provider.uplink.address(1)),
-                )?;
+                provider.host.add_route(desk, provider.uplink.address(1))?;
                 self.spawn_sender(&provider.host, (desk, DISCARD_PORT).into())?;
             }
             if topology.layout.has_static_ipv6() {
@@ -119,10 +116,9 @@ impl DeniedTraffic {
                 self.spawn_sender(&peer.host, (lan.address(host), port).into())?;
             }
             // With this address, the detectors of the Internet host see what an uplink has carried.
-            run_on_host(
-                &topology.internet,
-                &format!("ip address add {}/32 dev lo", peer.inner_address),
-            )?;
+            topology
+                .internet
+                .add_address("lo", format!("{}/32", peer.inner_address))?;
             self.spawn_sender(static_host, (peer.inner_address, CHARGEN_PORT).into())?;
         }
         Ok(())
@@ -189,10 +185,7 @@ impl DeniedTraffic {
     /// Starts the traffic that only the downloaded block list denies. Call it once `show ha` reports `protected`,
     /// because both nodes then have that list.
     pub(super) fn start_block_listed_traffic(&self, topology: &Topology) -> Result<()> {
-        run_on_host(
-            &topology.internet,
-            &format!("ip address add {BLOCK_LISTED_ADDRESS}/32 dev lo"),
-        )?;
+        topology.internet.add_address("lo", BLOCK_LISTED_ADDRESS)?;
         self.spawn_sender(
             &topology.first_lan()?.static_host,
             (BLOCK_LISTED_ADDRESS, CHARGEN_PORT).into(),
@@ -205,10 +198,7 @@ impl DeniedTraffic {
         topology: &Topology,
         address: Ipv4Addr,
     ) -> Result<FlowToBeDenied> {
-        run_on_host(
-            &topology.internet,
-            &format!("ip address add {address}/32 dev lo"),
-        )?;
+        topology.internet.add_address("lo", address)?;
         let receiver = topology
             .internet
             .run(|| UdpSocket::bind((address, DISCARD_PORT)))??;

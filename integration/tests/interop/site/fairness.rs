@@ -15,7 +15,6 @@ use super::overload::{FloodKind, Guest, RunningFlood};
 use super::run::{STEP_TIMEOUT, SiteRun};
 use super::scripted::expect_same_active_node;
 use super::topology::{HOST_DEVICE, Topology};
-use crate::gateway::run_on_host;
 
 /// The time limit of one lookup without a retry. It is long, so that only a lost query exceeds it.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -110,10 +109,9 @@ fn expect_unresolved_hosts_reachable(topology: &Topology, first: u8) -> Result<(
     let _server = tcp::TcpEchoServer::start(&target.static_host, port)?;
     for number in first..first + ATTEMPTS_PER_SERVICE_CHECK {
         let address = target.lan.address(number);
-        run_on_host(
-            &target.static_host,
-            &format!("ip address add {address}/24 dev {HOST_DEVICE}"),
-        )?;
+        target
+            .static_host
+            .add_address(HOST_DEVICE, format!("{address}/24"))?;
     }
     let client = &topology.first_lan()?.static_host;
     expect_most_attempts_succeed(client, "connections to new neighbours", |index| {

@@ -2,13 +2,14 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use integration::release::Release;
+use integration::router_running;
+use lab::site::RouterSpec;
 
 use super::broadband;
-use super::machine::tandem_command;
+use crate::program;
 
 /// The IPv4 address of the DNS resolver and server on the Internet, behind all providers.
 pub(super) const INTERNET_HOST: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
@@ -36,8 +37,8 @@ pub(super) const LAN_DEVICE: &str = "lan0";
 pub(super) const WAN_DEVICE: &str = "wan0";
 pub(super) const BACKUP_WAN_DEVICE: &str = "wan1";
 
-pub(super) const SETUP_ARGS: &str =
-    "setup --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --dhcp-range 192.0.2.100-192.0.2.249";
+pub(super) const SETUP_OPTIONS: &str =
+    "--lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --dhcp-range 192.0.2.100-192.0.2.249";
 
 /// The options from which a whole-site test builds its network and cluster.
 #[derive(Clone, Copy, Debug)]
@@ -70,33 +71,28 @@ impl SiteSpec {
         }
     }
 
-    /// A command that runs the site's `tandem` binary.
-    pub(super) fn command(self) -> Result<Command> {
-        let path = self.release.map(Release::binary_path).transpose()?;
-        Ok(path.map_or_else(tandem_command, Command::new))
-    }
-
-    pub(super) fn configuration(self, directory: &Path) -> Result<String> {
-        let addition = match self.layout {
-            SiteLayout::Setup => "",
+    /// The site's router, whose files are in `directory`.
+    pub(super) fn router(self, directory: &Path) -> Result<RouterSpec> {
+        let binary = self
+            .release
+            .map_or_else(|| Ok(program()), Release::binary_path)?;
+        let router = router_running(&binary)
+            .named("site", "pair")
+            .unbound_ha_link()
+            .setup(&format!("{SETUP_OPTIONS} --wan-address dhcp"));
+        Ok(match self.layout {
+            SiteLayout::Setup => router,
             SiteLayout::Extended if self.release.is_some() => {
-                include_str!("../../released/extended-5876670c.conf")
+                router.more_config(include_str!("../../released/extended-5876670c.conf"))
             }
-            SiteLayout::Extended => include_str!("extended.conf"),
-            SiteLayout::Broadband => return broadband::configuration(directory),
-            SiteLayout::Office => {
-                return Ok(
-                    include_str!("../../../../proto/config/examples/office.conf").to_owned(),
-                );
-            }
-        };
-        let output = self
-            .command()?
-            .args(SETUP_ARGS.split(' '))
-            .args(["--wan-address", "dhcp", "--output", "-"])
-            .output()?;
-        ensure!(output.status.success(), "{output:?}");
-        Ok(String::from_utf8(output.stdout)? + addition)
+            SiteLayout::Extended => router.more_config(include_str!("extended.conf")),
+            SiteLayout::Broadband => router
+                .config(&broadband::configuration(directory)?)
+                .node_sections(&broadband::dynamic_dns::hook_section()),
+            SiteLayout::Office => router.config(include_str!(
+                "../../../../proto/config/examples/office.conf"
+            )),
+        })
     }
 
     pub(super) fn with_hanging_disks(self) -> Self {

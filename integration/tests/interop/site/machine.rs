@@ -4,49 +4,44 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use integration::wall_clock::faketime_library;
 use integration::{TestFileSystem, packages, wait};
 use lab::cluster::Member;
 use lab::host::{Host, NetChange};
-use lab::link::Switch;
+use lab::link::{PortConfig, Switch};
 use lab::process::Process;
+use lab::site::{Instance, RouterSpec};
 use lab::topology::Side;
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use types::MacAddr;
 
-use super::broadband::dynamic_dns;
 use super::clients::tcp;
 use super::equipment;
 use super::faults::{LinkFault, NodeFault};
 use super::layout::{HA_DEVICE, SiteSpec};
-use super::topology::{Topology, bridge_name, connect_to_bridge, switch_port_name};
+use super::topology::{Topology, bridge_name, switch_port_name};
 use crate::gateway::run_on_host;
+use crate::program;
 
 /// The port of the SSH host service on each node.
 pub(super) const SSH_PORT: u16 = 22;
-
-/// A command that runs the `tandem` binary under test.
-pub(crate) fn tandem_command() -> Command {
-    Command::new(std::env::var_os("TANDEM_PROGRAM").unwrap_or_else(|| crate::TANDEM_BINARY.into()))
-}
 
 pub(super) struct Machine {
     pub(super) member: Member,
     site: SiteSpec,
     home: PathBuf,
-    process: Option<Process>,
+    pub(super) instance: Instance,
     kernel: Option<PoweredOnState>,
     disk: TestFileSystem,
     has_returned_frames: bool,
 }
 
-/// The state of a running machine that a power cut destroys: its network namespace, devices and host service.
+/// The state of a running machine that a power cut destroys: its devices and host service.
 struct PoweredOnState {
-    host: Host,
     devices: Vec<&'static str>,
     cards: Vec<Process>,
     _host_service: tcp::TcpEchoServer,
@@ -54,15 +49,23 @@ struct PoweredOnState {
 
 impl Machine {
     /// Boots the machine of `member` with an empty disk, without starting Tandem on it.
-    pub(super) fn new(member: Member, site: SiteSpec, topology: &Topology) -> Result<Self> {
+    pub(super) fn new(
+        member: Member,
+        site: SiteSpec,
+        router: &RouterSpec,
+        topology: &Topology,
+    ) -> Result<Self> {
         let home = topology.directory.join(member.name());
         let disk = TestFileSystem::mount(&home.join("data"))?;
         fs::set_permissions(&disk.path, fs::Permissions::from_mode(0o750))?;
+        let dnsmasq = format!("dnsmasq-program = \"{}\"", home.join("dnsmasq").display());
+        let router = router.clone().node_keys(&dnsmasq);
+        let host = Host::new(member.name())?;
         let mut machine = Self {
             member,
             site,
             home,
-            process: None,
+            instance: router.instance(member, &host, &topology.directory),
             kernel: None,
             disk,
             has_returned_frames: false,
@@ -72,60 +75,18 @@ impl Machine {
     }
 
     pub(super) fn api_socket(&self) -> PathBuf {
-        self.home.join("tandem.sock")
-    }
-
-    pub(super) fn log_path(&self) -> PathBuf {
-        self.home.join("log")
+        self.instance.api_socket()
     }
 
     pub(super) fn data_directory(&self) -> &Path {
         &self.disk.path
     }
 
-    pub(super) fn process_id(&self) -> Result<u32> {
-        Ok(self.process.as_ref().context("the member is stopped")?.id())
-    }
-
     /// Stops the member as systemd does, and starts it with the binary under test.
     pub(super) fn upgrade(&mut self) -> Result<()> {
-        let mut process = self.process.take().context("the member is stopped")?;
-        process.terminate()?;
-        wait::until("the member to exit", || Ok(process.try_wait()?))?;
-        self.site.release = None;
-        self.start()
-    }
-
-    /// Runs `tandem cluster` with `words`, the arguments of `init` or `join`, and starts the member.
-    pub(super) fn init_or_join_cluster(&mut self, words: &[&str]) -> Result<()> {
-        let own = ha_address(self.member);
-        let mut settings = vec![format!("api-socket = \"{}\"", self.api_socket().display())];
-        let mut command = self.site.command()?;
-        command.arg("cluster").args(words);
-        command.args([
-            "--node",
-            self.member.name(),
-            "--address",
-            &format!("{own}:7400"),
-        ]);
-        command.arg("--directory").arg(&self.home);
-        command.arg("--data-directory").arg(&self.disk.path);
-        if let Member::Node(side) = self.member {
-            let peer = ha_address(Member::Node(side.other()));
-            command.args(["--ha-link", &format!("{HA_DEVICE}={own}:7401,{peer}:7401")]);
-            settings.push(format!(
-                "dnsmasq-program = \"{}\"",
-                self.home.join("dnsmasq").display()
-            ));
-        }
-        let output = self.host()?.run(|| command.output())??;
-        ensure!(output.status.success(), "{output:?}");
-        let file = self.home.join("node.toml");
-        settings.push(fs::read_to_string(&file)?);
-        if self.site.layout.is_broadband() && self.member != Member::Witness {
-            settings.push(dynamic_dns::hook_section());
-        }
-        fs::write(file, settings.join("\n"))?;
+        self.instance.signal(Signal::SIGTERM)?;
+        self.instance.wait_for_exit()?;
+        self.instance.program = program().into();
         self.start()
     }
 
@@ -148,10 +109,9 @@ impl Machine {
         }
         self.set_disk_hung(has(NodeFault::DiskHung))?;
         if has(NodeFault::Killed) {
-            self.process = None;
-            return Ok(());
+            return self.instance.kill_if_started();
         }
-        if self.process.is_none() {
+        if !self.instance.is_started() {
             self.start()?;
         }
         self.signal(if has(NodeFault::Paused) {
@@ -178,16 +138,14 @@ impl Machine {
             .collect();
         switch.host().apply(&changes)?;
         self.signal_dnsmasq(Signal::SIGKILL)?;
-        self.process = None;
-        Ok(())
+        self.instance.kill_if_started()
     }
 
     /// Signals the dnsmasq processes that are children of this node, and returns their number.
     pub(super) fn signal_dnsmasq(&self, signal: Signal) -> Result<usize> {
-        let Some(process) = &self.process else {
+        let Ok(parent) = self.instance.process_id().map(|id| id.to_string()) else {
             return Ok(0);
         };
-        let parent = process.id().to_string();
         let children = fs::read_dir("/proc")?.filter_map(|entry| {
             let stat = fs::read_to_string(entry.ok()?.path().join("stat")).ok()?;
             let (id, fields) = stat.split_once(" (dnsmasq) ")?;
@@ -235,19 +193,6 @@ impl Machine {
             .context("cannot delete control.damaged")
     }
 
-    pub(super) fn check_running(&mut self) -> Result<()> {
-        if let Some(process) = &mut self.process
-            && let Some(status) = process.try_wait()?
-        {
-            bail!(
-                "{} exited ({status}): {}",
-                process.name(),
-                process.log_tail(3)
-            );
-        }
-        Ok(())
-    }
-
     fn boot(&mut self, is_read_only: bool) -> Result<()> {
         let mut flags = MsFlags::MS_REMOUNT;
         flags.set(MsFlags::MS_RDONLY, is_read_only);
@@ -255,10 +200,10 @@ impl Machine {
         wait::until("the disk's files to close", || {
             Ok(Some(mount(none, &self.disk.path, none, flags, none)?))
         })?;
-        let host = Host::new(self.member.name())?;
+        // A new namespace has none of the state of the last boot.
+        self.instance.host = Host::new(self.member.name())?;
         self.kernel = Some(PoweredOnState {
-            _host_service: tcp::TcpEchoServer::start(&host, SSH_PORT)?,
-            host,
+            _host_service: tcp::TcpEchoServer::start(&self.instance.host, SSH_PORT)?,
             devices: Vec::new(),
             cards: Vec::new(),
         });
@@ -266,12 +211,9 @@ impl Machine {
     }
 
     fn apply_link_faults(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
-        let PoweredOnState {
-            host,
-            devices,
-            cards,
-            ..
-        } = self.kernel.as_mut().context("the machine is off")?;
+        let host = &self.instance.host;
+        let PoweredOnState { devices, cards, .. } =
+            self.kernel.as_mut().context("the machine is off")?;
         let all = match self.member {
             Member::Node(_) => self.site.layout.devices(),
             Member::Witness => vec![HA_DEVICE],
@@ -290,10 +232,14 @@ impl Machine {
                 let mac = device_mac(self.member, index);
                 let bridge = bridge_name(self.site.layout, host.name(), device);
                 if self.site.has_real_cards && device != HA_DEVICE {
-                    let card = (&*host, device, mac);
+                    let card = (host, device, mac);
                     cards.push(equipment::connect_card(switch, card, &bridge, &self.home)?);
                 } else {
-                    connect_to_bridge(switch, host, device, &bridge, Some(mac))?;
+                    let plug = PortConfig {
+                        mac: Some(mac),
+                        ..PortConfig::new(&bridge, device)
+                    };
+                    switch.connect_with_offloads(host, plug)?;
                 }
                 devices.push(device);
                 if self.site.allows_xdp {
@@ -373,13 +319,8 @@ impl Machine {
         Ok(())
     }
 
-    fn start(&mut self) -> Result<()> {
-        let mut command = self.site.command()?;
-        command.arg(match self.member {
-            Member::Node(_) => "node",
-            Member::Witness => "witness",
-        });
-        command.arg("--config").arg(self.home.join("node.toml"));
+    pub(super) fn start(&mut self) -> Result<()> {
+        let mut command = self.instance.command(&[]);
         let mut libraries = Vec::new();
         if self.site.has_hanging_disks && self.member != Member::Witness {
             libraries.push(equipment::hung_disk_library(&self.home)?);
@@ -388,15 +329,7 @@ impl Machine {
                 .env("HUNG_DISK_FLAG", self.hung_disk_flag_path());
         }
         if self.site.uses_faketime && self.member != Member::Witness {
-            let library = format!(
-                "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-                std::env::consts::ARCH
-            );
-            ensure!(
-                fs::exists(&library)?,
-                "{library} is missing: install libfaketime"
-            );
-            libraries.push(library.into());
+            libraries.push(faketime_library()?);
             command
                 .env("FAKETIME_TIMESTAMP_FILE", self.home.join("clock"))
                 .env("FAKETIME_CACHE_DURATION", "1")
@@ -406,24 +339,19 @@ impl Machine {
         if !libraries.is_empty() {
             command.env("LD_PRELOAD", std::env::join_paths(libraries)?);
         }
-        self.process = Some(Process::start(
-            self.host()?,
-            self.member.name(),
-            command,
-            &self.log_path(),
-        )?);
-        Ok(())
+        self.instance.start_with_command(command)
     }
 
     pub(super) fn signal(&self, signal: Signal) -> Result<()> {
-        if let Some(process) = &self.process {
-            kill(Pid::from_raw(process.id().cast_signed()), signal)?;
+        if self.instance.is_started() {
+            self.instance.signal(signal)?;
         }
         Ok(())
     }
 
     pub(super) fn host(&self) -> Result<&Host> {
-        Ok(&self.kernel.as_ref().context("the machine is off")?.host)
+        self.kernel.as_ref().context("the machine is off")?;
+        Ok(&self.instance.host)
     }
 
     fn disk_filler_path(&self) -> PathBuf {

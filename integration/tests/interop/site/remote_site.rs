@@ -7,9 +7,8 @@ use anyhow::Result;
 use lab::host::Host;
 use lab::link::Switch;
 
-use super::topology::{HOST_DEVICE, new_host};
-use crate::gateway::run_on_host;
-use crate::sites::Router;
+use super::topology::host_on;
+use crate::sites::{Router, router_host, single_node_router};
 
 /// The address of the host behind the peer.
 pub(crate) const REMOTE_SITE_HOST: Ipv4Addr = Ipv4Addr::new(198, 19, 50, 10);
@@ -23,17 +22,13 @@ pub(crate) struct RemoteSite {
 impl RemoteSite {
     /// Starts the peer, with its uplink on the bridge `internet`.
     pub(crate) fn start(switch: &Switch, internet: &str, directory: &Path) -> Result<Self> {
-        switch.add_bridge(LAN_BRIDGE_NAME)?;
-        let host = new_host(switch, "far", LAN_BRIDGE_NAME)?;
-        run_on_host(
-            &host,
-            &format!("ip address add {REMOTE_SITE_HOST}/24 dev {HOST_DEVICE}"),
-        )?;
-        run_on_host(&host, "ip route add default via 198.19.50.1")?;
-        let links = [("lan0", LAN_BRIDGE_NAME), ("wan0", internet)];
-        let links = links.map(|(device, bridge)| (device.to_owned(), bridge.to_owned()));
-        let mut router = Router::new("remote", switch, &links, directory)?;
-        router.start_single_node("remote", include_str!("remote.conf"))?;
+        let host = host_on("far", LAN_BRIDGE_NAME)
+            .address(format!("{REMOTE_SITE_HOST}/24"))
+            .gateway("198.19.50.1")
+            .build_on(switch)?;
+        let machine = router_host("remote", LAN_BRIDGE_NAME).port(internet, "wan0");
+        let spec = single_node_router("remote").config(include_str!("remote.conf"));
+        let router = Router::start_first(&spec, &machine, switch, directory)?;
         Ok(Self {
             host,
             _router: router,

@@ -2,9 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::string_field;
 use integration::wait;
 use lab::cluster::Member;
 use lab::host::NetChange;
@@ -16,10 +16,11 @@ use nix::sys::signal::Signal;
 use super::equipment;
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA_DEVICE, LAN_DEVICE, SiteSpec};
-use super::machine::{Machine, device_mac, tandem_command};
+use super::machine::{Machine, device_mac};
 use super::model::AvailabilityModel;
 use super::timeline::log_event;
 use super::topology::{HOST_DEVICE, Topology, switch_port_name};
+use crate::program;
 
 pub(super) struct SiteCluster {
     pub(super) machines: Vec<Machine>,
@@ -38,29 +39,19 @@ impl SiteCluster {
             faults: Vec::new(),
         };
         rig.apply_faults()?;
-        let file = directory.join("site.conf");
-        fs::write(&file, site.configuration(directory)?)?;
-        let init = [
-            "init",
-            "--cluster",
-            "site",
-            "--router",
-            "pair",
-            "--configuration",
-            &file.to_string_lossy(),
-        ];
-        rig.add_member(Member::Node(Side::A), site, &init)?;
-        rig.add_member(
-            Member::Node(Side::B),
-            site,
-            &["join", "--token", &rig.create_join_token("node")?],
-        )?;
-        if site.has_witness {
-            rig.add_member(
-                Member::Witness,
-                site,
-                &["join", "--token", &rig.create_join_token("witness")?],
-            )?;
+        let router = site.router(directory)?;
+        let members = [Member::Node(Side::A), Member::Node(Side::B)];
+        for member in members
+            .into_iter()
+            .chain(site.has_witness.then_some(Member::Witness))
+        {
+            let mut machine = Machine::new(member, site, &router, &rig.topology)?;
+            match rig.machines.first() {
+                None => machine.instance.init_cluster()?,
+                Some(first) => machine.instance.join_cluster(&first.instance)?,
+            }
+            machine.start()?;
+            rig.machines.push(machine);
         }
         Ok(rig)
     }
@@ -129,12 +120,12 @@ impl SiteCluster {
         }
         self.machines
             .iter_mut()
-            .try_for_each(Machine::check_running)
+            .try_for_each(|it| it.instance.check_running())
     }
 
     /// Starts a CLI command on a node's socket.
     pub(super) fn spawn_cli(&self, side: Side, words: &[&str]) -> Result<Process> {
-        let mut command = tandem_command();
+        let mut command = Command::new(program());
         command
             .args(words)
             .arg("--socket")
@@ -165,7 +156,7 @@ impl SiteCluster {
         fs::create_dir_all(&directory)?;
         for machine in &self.machines {
             fs::copy(
-                machine.log_path(),
+                machine.instance.log_path(),
                 directory.join(machine.member.name()).with_extension("log"),
             )?;
         }
@@ -186,26 +177,6 @@ impl SiteCluster {
             }
         }
         Ok(())
-    }
-
-    fn add_member(&mut self, member: Member, site: SiteSpec, words: &[&str]) -> Result<()> {
-        let mut machine = Machine::new(member, site, &self.topology)?;
-        machine.init_or_join_cluster(words)?;
-        self.machines.push(machine);
-        Ok(())
-    }
-
-    fn create_join_token(&self, kind: &str) -> Result<String> {
-        wait::until("a join token", || {
-            ensure!(
-                self.node(Side::A)?.api_socket().exists(),
-                "node a has no socket"
-            );
-            let (succeeded, output) =
-                self.run_cli(Side::A, &["cluster", "token", "--kind", kind, "--json"])?;
-            ensure!(succeeded, "{output}");
-            Ok(Some(string_field(&serde_json::from_str(&output)?, "token")))
-        })
     }
 
     fn cut_power(&mut self, side: Side) -> Result<()> {

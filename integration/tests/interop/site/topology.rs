@@ -6,19 +6,18 @@
 //! ```
 
 use std::net::Ipv4Addr;
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result};
 use integration::packages;
 use lab::VlanTrunk;
-use lab::host::{Host, NetChange, UnknownUnicastPolicy, VethEnd};
+use lab::host::Host;
 use lab::link::Switch;
 use lab::pppoe::AccessConcentrator;
 use lab::process::Process;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use parking_lot::Mutex;
 use types::MacAddr;
@@ -84,21 +83,6 @@ pub(super) struct Provider {
     current: Uplink,
 }
 
-fn build_internet_host(switch: &Switch) -> Result<Host> {
-    let internet = new_host(switch, "inet", INTERNET_BRIDGE_NAME)?;
-    for address in [INTERNET_HOST].into_iter().chain(OTHER_INTERNET_HOSTS) {
-        run_on_host(
-            &internet,
-            &format!("ip address add {address}/24 dev {HOST_DEVICE}"),
-        )?;
-    }
-    run_on_host(
-        &internet,
-        &format!("ip address add {INTERNET_HOST_V6}/64 dev {HOST_DEVICE}"),
-    )?;
-    Ok(internet)
-}
-
 impl Topology {
     pub(super) fn build(layout: SiteLayout, directory: &Path) -> Result<Self> {
         let switch = Switch::new("switch")?;
@@ -107,7 +91,11 @@ impl Topology {
         }
         let vlans: Vec<_> = layout.lans().iter().filter_map(|it| it.vlan).collect();
         let trunks = build_trunks(&switch, &vlans)?;
-        let internet = build_internet_host(&switch)?;
+        let addresses = [INTERNET_HOST].into_iter().chain(OTHER_INTERNET_HOSTS);
+        let internet = host_on("inet", INTERNET_BRIDGE_NAME)
+            .addresses(addresses.map(|it| format!("{it}/24")))
+            .address(format!("{INTERNET_HOST_V6}/64"))
+            .build_on(&switch)?;
         let lans = layout
             .lans()
             .into_iter()
@@ -228,15 +216,15 @@ impl LanHosts {
             .map_or(LAN_DEVICE.to_owned(), |(trunk, vlan)| {
                 trunk.access_bridge_name(vlan)
             });
-        let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
-        let static_host = host("desk")?;
+        let host = |kind| host_on(&format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
+        let mut desk = host("desk");
         if layout.uses_extended_config_file() {
-            static_host.apply(&[
-                NetChange::Down(HOST_DEVICE),
-                NetChange::Mac(HOST_DEVICE, STATIC_HOST_MAC),
-                NetChange::Up(HOST_DEVICE),
-            ])?;
+            desk = desk.mac(STATIC_HOST_MAC);
         }
+        let static_host = desk
+            .address(format!("{}/24", lan.address(STATIC_HOST_NUMBER)))
+            .gateway(lan.address(1))
+            .build_on(switch)?;
         static_host.set_sysctl(&format!("ipv6.conf.{HOST_DEVICE}.accept_ra"), "1")?;
         if layout.is_broadband() {
             // Linux accepts a fixed interface ID only on a device that solicits routers.
@@ -249,29 +237,18 @@ impl LanHosts {
                 &format!("ip token set ::{STATIC_HOST_INTERFACE_ID:x} dev {HOST_DEVICE}"),
             )?;
         }
-        run_on_host(
-            &static_host,
-            &format!(
-                "ip address add {}/24 dev {HOST_DEVICE}",
-                lan.address(STATIC_HOST_NUMBER)
-            ),
-        )?;
-        run_on_host(
-            &static_host,
-            &format!("ip route add default via {}", lan.address(1)),
-        )?;
         Ok(Self {
             lan,
             static_host,
-            lease_renewing_host: Arc::new(host("resident")?),
-            new_lease_host: Arc::new(host("visitor")?),
+            lease_renewing_host: Arc::new(host("resident").build_on(switch)?),
+            new_lease_host: Arc::new(host("visitor").build_on(switch)?),
             bridge,
         })
     }
 
     /// Connects another host to this LAN, without addresses.
     pub(super) fn add_host(&self, switch: &Switch, name: &str) -> Result<Host> {
-        new_host(switch, name, &self.bridge)
+        Ok(host_on(name, &self.bridge).build_on(switch)?)
     }
 }
 
@@ -286,34 +263,25 @@ impl Provider {
         number: u8,
         directory: &Path,
     ) -> Result<Self> {
-        let host = new_host(switch, uplink.device, uplink.device)?;
-        let port = connect_to_bridge(switch, &host, "eth1", INTERNET_BRIDGE_NAME, None)?;
-        switch.host().apply(&[NetChange::Up(&port)])?;
-        host.enable_forwarding()?;
+        let host = host_on(uplink.device, uplink.device)
+            .port(INTERNET_BRIDGE_NAME, "eth1")
+            .address(format!("198.18.200.{number}/24"))
+            .gateway(INTERNET_HOST)
+            .forwarding()
+            .build_on(switch)?;
         let [leased_address, gateway] = [1, 2].map(|it| uplink.address(it));
         let mut concentrator = None;
         if uplink.uses_pppoe {
             concentrator = Some(start_concentrator(switch, &host, uplink)?);
         } else {
-            run_on_host(
-                &host,
-                &format!("ip address add {gateway}/24 dev {HOST_DEVICE}"),
-            )?;
+            host.add_address(HOST_DEVICE, format!("{gateway}/24"))?;
         }
-        run_on_host(
-            &host,
-            &format!("ip address add 198.18.200.{number}/24 dev eth1"),
-        )?;
-        run_on_host(&host, &format!("ip route add default via {INTERNET_HOST}"))?;
         // A redirect for the subnet that the provider has left would stay in the senders' caches after it returns.
         for device in ["all", "eth1"] {
             host.set_sysctl(&format!("ipv4.conf.{device}.send_redirects"), "0")?;
         }
         for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
-            run_on_host(
-                internet,
-                &format!("ip route add {subnet}/24 via 198.18.200.{number}"),
-            )?;
+            internet.add_route(format!("{subnet}/24"), format!("198.18.200.{number}"))?;
         }
         let mut delegation = None;
         if layout.is_broadband() {
@@ -367,10 +335,7 @@ impl Provider {
         let (old, new) = (self.current.address(2), wanted.address(2));
         if old != new {
             // In this order the device always has an address, and so keeps its routes.
-            run_on_host(
-                &self.host,
-                &format!("ip address add {new}/24 dev {HOST_DEVICE}"),
-            )?;
+            self.host.add_address(HOST_DEVICE, format!("{new}/24"))?;
             run_on_host(
                 &self.host,
                 &format!("ip address del {old}/24 dev {HOST_DEVICE}"),
@@ -408,10 +373,7 @@ impl Provider {
 /// Gives a provider's `host` its IPv6 addresses, and routes the site's static prefixes through it.
 fn add_static_ipv6(host: &Host, internet: &Host) -> Result<()> {
     for address in ["2001:db8:2::10", "fe80::1"] {
-        run_on_host(
-            host,
-            &format!("ip address add {address}/64 dev {HOST_DEVICE}"),
-        )?;
+        host.add_address(HOST_DEVICE, format!("{address}/64"))?;
     }
     run_on_host(host, "ip address add 2001:db8:999::2/64 dev eth1")?;
     run_on_host(host, "ip route add 2001:db8::/40 via 2001:db8:2::1")?;
@@ -515,52 +477,14 @@ pub(super) fn switch_port_name(host: &str, device: &str) -> String {
     format!("{host}-{device}")
 }
 
-/// Connects `device` to `bridge`. Returns the switch port, which is still down.
-pub(crate) fn connect_to_bridge(
-    switch: &Switch,
-    host: &Host,
-    device: &str,
-    bridge: &str,
-    mac: Option<MacAddr>,
-) -> Result<String> {
-    /// The next interface index for a switch port. The kernel delays carrier changes if both ends of a veth have the
-    /// same index.
-    static NEXT_IFINDEX: AtomicU32 = AtomicU32::new(10_000);
-    let port = switch_port_name(host.name(), device);
-    let index = Some(NEXT_IFINDEX.fetch_add(1, Ordering::Relaxed));
-    switch.host().apply(&[
-        NetChange::Veth {
-            local: VethEnd {
-                device: &port,
-                index,
-                mac: None,
-            },
-            peer: VethEnd {
-                device,
-                index: None,
-                mac,
-            },
-            namespace: host.netns().as_fd(),
-        },
-        NetChange::JoinBridge {
-            device: &port,
-            bridge,
-            unknown_unicast: UnknownUnicastPolicy::Flood,
-        },
-    ])?;
-    host.enable_gro(device)?;
-    host.apply(&[NetChange::Up(device)])?;
-    Ok(port)
-}
-
-/// Creates a host whose device [`HOST_DEVICE`] is on `bridge`, without addresses.
-pub(crate) fn new_host(switch: &Switch, name: &str, bridge: &str) -> Result<Host> {
-    let host = Host::new(name)?;
+/// A host whose device [`HOST_DEVICE`] is on `segment`.
+pub(crate) fn host_on(name: &str, segment: &str) -> HostSpec {
+    let mut host = HostSpec::new(name).with_offloads();
     // TCP's backoff would otherwise add to each outage. The setting needs Linux 6.15.
-    if host.set_sysctl("ipv4.tcp_rto_max_ms", "1000").is_ok() {
-        host.set_sysctl("ipv4.tcp_retries2", "255")?;
+    if Path::new("/proc/sys/net/ipv4/tcp_rto_max_ms").exists() {
+        host = host
+            .sysctl("ipv4.tcp_rto_max_ms", "1000")
+            .sysctl("ipv4.tcp_retries2", "255");
     }
-    let port = connect_to_bridge(switch, &host, HOST_DEVICE, bridge, None)?;
-    switch.host().apply(&[NetChange::Up(&port)])?;
-    Ok(host)
+    host.port(segment, HOST_DEVICE)
 }

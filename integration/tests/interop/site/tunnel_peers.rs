@@ -7,7 +7,7 @@ use lab::host::Host;
 use lab::strongswan::{self, Connection, StrongSwan};
 use lab::wireguard::{self, WireGuardGo};
 
-use super::topology::{HOST_DEVICE, INTERNET_BRIDGE_NAME, Topology, new_host};
+use super::topology::{INTERNET_BRIDGE_NAME, Topology, host_on};
 use crate::gateway::run_on_host;
 
 const WIREGUARD_CONFIG: &str = "\
@@ -48,10 +48,7 @@ impl TunnelPeers {
         );
         let lan = topology.first_lan()?.lan.address(0);
         for (peer, device) in [(&branch, wireguard::DEVICE), (&cloud, strongswan::DEVICE)] {
-            run_on_host(
-                &peer.host,
-                &format!("ip address add {} dev {device}", peer.inner_address),
-            )?;
+            peer.host.add_address(device, peer.inner_address)?;
             run_on_host(&peer.host, &format!("ip route add {lan}/24 dev {device}"))?;
         }
         Ok(Self {
@@ -63,21 +60,12 @@ impl TunnelPeers {
 
 impl TunnelPeer {
     fn new(topology: &Topology, protocol: &'static str, number: u8) -> Result<Self> {
-        let host = new_host(
-            &topology.switch,
-            &format!("vpn{number}"),
-            INTERNET_BRIDGE_NAME,
-        )?;
-        run_on_host(
-            &host,
-            &format!("ip address add 198.18.200.{number}/24 dev {HOST_DEVICE}"),
-        )?;
+        let host = host_on(&format!("vpn{number}"), INTERNET_BRIDGE_NAME)
+            .address(format!("198.18.200.{number}/24"))
+            .build_on(&topology.switch)?;
         for (uplink, provider) in topology.layout.uplinks().into_iter().zip(2..) {
             for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
-                run_on_host(
-                    &host,
-                    &format!("ip route add {subnet}/24 via 198.18.200.{provider}"),
-                )?;
+                host.add_route(format!("{subnet}/24"), format!("198.18.200.{provider}"))?;
             }
         }
         Ok(Self {

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::consensus::CliOutput;
 use integration::reply::{array_field, string_field};
 use integration::{sockets, wait};
 use lab::delay_line::Impairment;
 use lab::sandbox::Sandbox;
+use lab::site::RouterSpec;
 
 use super::config::HUB_WAN;
 use super::flow::{PAYLOAD_MARKER, Transport};
@@ -20,10 +20,9 @@ use super::layout::{
 };
 use super::network::Network;
 use super::plaintext::UplinkCapture;
-use super::router::Router;
+use super::router::{Router, router_host, single_node_router};
 use super::traffic::Traffic;
-use crate::gateway::run_on_host;
-use crate::site::{HOST_DEVICE, tandem_command};
+use crate::site::HOST_DEVICE;
 
 pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
     sandbox: &Sandbox,
@@ -56,7 +55,7 @@ pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
         check_datagrams_arrive(&network, other, SECOND_BRANCH)?;
     }
 
-    hub.run_cli("peer remove b2")?
+    hub.run_line("peer remove b2")?
         .expect_success("is committed")?;
     await_data_on_all_flows(&traffic)?;
     traffic.check_no_icmp_error()?;
@@ -79,11 +78,11 @@ pub(super) fn set_up_routers_join_a_hub_and_one_leaves_under_traffic(
 
 /// The `second` branch keeps the hub's addresses private, until its service is deleted.
 fn check_removal_of_last_peer(second: &Router) -> Result<()> {
-    let removal = second.run_cli("peer remove hub-198-51-100-2")?;
+    let removal = second.run_line("peer remove hub-198-51-100-2")?;
     removal.expect_success("keeps the other sites' addresses off the uplinks")?;
     let [from, to] = [SECOND_BRANCH, HUB].map(|it| it.ipv4_address(LAN_HOST_NUMBER));
     let trace = second
-        .run_cli(&format!("trace {from} {to} --port 80"))?
+        .run_line(&format!("trace {from} {to} --port 80"))?
         .text;
     ensure!(
         ["encryption-required", "access-denied"]
@@ -93,11 +92,11 @@ fn check_removal_of_last_peer(second: &Router) -> Result<()> {
     );
     for line in ["service sites", "security sites"] {
         second
-            .run_shell(&format!("delete config authority {line}"))?
+            .try_commit(&format!("delete config authority {line}"))?
             .expect_success("is committed")?;
     }
     second
-        .run_cli("configure compare 1")?
+        .run_line("configure compare 1")?
         .expect_success(": 0 changes")
 }
 
@@ -125,10 +124,7 @@ pub(super) fn invitation_shares_no_later_network_and_its_use_is_recorded(
 
     hub.commit_setting("network-interface lan address 198.19.250.1 prefix-length 24")?;
     let (hub_host, branch_host) = (network.lan_host(HUB)?, network.lan_host(FIRST_BRANCH)?);
-    run_on_host(
-        hub_host,
-        &format!("ip address add {LATER_HOST}/24 dev {HOST_DEVICE}"),
-    )?;
+    hub_host.add_address(HOST_DEVICE, format!("{LATER_HOST}/24"))?;
     let later = sockets::bind_udp(hub_host, LATER_HOST.into())?;
     let remote = sockets::bind_udp(branch_host, host_addresses(FIRST_BRANCH)[0])?;
     let directions = [(&remote, &later), (&later, &remote)];
@@ -149,49 +145,37 @@ pub(super) fn invitation_shares_no_later_network_and_its_use_is_recorded(
     Ok(())
 }
 
-/// The output of `tandem setup` for `site`, with an IPv6 address on the LAN.
-fn set_up_config(site: Site, uplink: &str) -> Result<String> {
-    let lan = site.ipv4_address(1);
-    let line = format!(
-        "setup --output - --lan lan0 --lan-address {lan}/24 --wan wan0 --wan-address {uplink}"
-    );
-    let output = tandem_command().args(line.split(' ')).output()?;
-    ensure!(output.status.success(), "{}", CliOutput::from(output).text);
-    Ok(format!(
-        "{}config authority router pair node a device-interface lan network-interface lan address {} prefix-length 64\n",
-        String::from_utf8(output.stdout)?,
-        site.ipv6_address(1)
-    ))
+/// The router that `tandem setup` generates for `site`, with an IPv6 address on the LAN.
+fn set_up_router(site: Site, uplink: &str) -> RouterSpec {
+    let (lan, lan_v6) = (site.ipv4_address(1), site.ipv6_address(1));
+    let options = format!("--lan lan0 --lan-address {lan}/24 --wan wan0 --wan-address {uplink}");
+    let path = "router pair node a device-interface lan network-interface lan";
+    let ipv6 = format!("{path} address {lan_v6} prefix-length 64");
+    single_node_router("pair").setup(&options).settings(&ipv6)
 }
 
 /// Starts node a of the hub. Node b stays off, so that the commits need no election on a loaded machine.
 fn start_hub(network: &Network, directory: &Path) -> Result<Router> {
-    let links = [
-        ("lan0".to_owned(), HUB.name()),
-        ("wan0".to_owned(), HUB_WAN.to_owned()),
-    ];
-    let mut router = Router::new("hub", &network.switch, &links, directory)?;
-    let uplink = format!("{HUB_WAN_ADDRESS}/24 --gateway {HUB_GATEWAY}");
-    router.start_single_node("pair", &set_up_config(HUB, &uplink)?)?;
-    Ok(router)
+    let host = router_host("hub", &HUB.name()).port(HUB_WAN, "wan0");
+    let spec = set_up_router(
+        HUB,
+        &format!("{HUB_WAN_ADDRESS}/24 --gateway {HUB_GATEWAY}"),
+    );
+    Router::start_first(&spec, &host, &network.switch, directory)
 }
 
 /// Starts node a of the branch on `line`. Its router has the same name as the hub's.
 fn start_branch(network: &Network, line: LineSpec, directory: &Path) -> Result<Router> {
     let name = line.branch.name();
-    let links = [
-        ("lan0".to_owned(), name.clone()),
-        ("wan0".to_owned(), line.name()),
-    ];
-    let mut router = Router::new(&name, &network.switch, &links, directory)?;
+    let host = router_host(&name, &name).port(&line.name(), "wan0");
     let [own, gateway] = [FIRST_WAN_HOST_NUMBER, 1].map(|it| line.inside_address(it));
     let uplink = if line.uses_dhcp {
         "dhcp".to_owned()
     } else {
         format!("{own}/24 --gateway {gateway}")
     };
-    router.start_single_node("pair", &set_up_config(line.branch, &uplink)?)?;
-    Ok(router)
+    let spec = set_up_router(line.branch, &uplink);
+    Router::start_first(&spec, &host, &network.switch, directory)
 }
 
 /// Runs both commands, each first as a dry run and afterwards again, and waits for the branch's path.
@@ -202,12 +186,12 @@ fn invite_and_join(hub: &Router, (branch, site): (&Router, Site), directory: &Pa
         site.prefixes().join(" ")
     );
     wait::until_true("the hub's cluster version", || {
-        let preview = hub.run_cli(&format!("{invite} --dry-run"))?;
+        let preview = hub.run_line(&format!("{invite} --dry-run"))?;
         preview.expect_success("Nothing was committed")?;
         ensure!(!preview.text.contains("tandempeer"), "{}", preview.text);
         Ok(true)
     })?;
-    let invited = hub.run_cli(&invite)?;
+    let invited = hub.run_line(&invite)?;
     invited.expect_success("The token is a secret")?;
     ensure!(!invited.text.contains("warning"), "{}", invited.text);
     let token = invited.text.lines().next().context("no token")?;
@@ -215,17 +199,17 @@ fn invite_and_join(hub: &Router, (branch, site): (&Router, Site), directory: &Pa
     fs::write(&file, token)?;
     let join = format!("peer join --file {}", file.display());
     wait::until_true("the branch's cluster version", || {
-        let preview = branch.run_cli(&format!("{join} --dry-run"))?;
+        let preview = branch.run_line(&format!("{join} --dry-run"))?;
         preview.expect_success("private-key (hidden)")?;
         Ok(true)
     })?;
-    let joined = branch.run_cli(&join)?;
+    let joined = branch.run_line(&join)?;
     joined.expect_success("is committed")?;
     ensure!(!joined.text.contains("warning"), "{}", joined.text);
-    let again = hub.run_cli(&format!("{invite} --json"))?;
+    let again = hub.run_line(&format!("{invite} --json"))?;
     again.expect_success(r#""outcome":"unchanged""#)?;
     let token = string_field(&serde_json::from_str(&again.text)?, "token");
-    let again = branch.run_cli(&format!("peer join {token}"))?;
+    let again = branch.run_line(&format!("peer join {token}"))?;
     again.expect_success("There is nothing to commit")?;
     wait::until_true("the branch's path", || {
         let reply = branch.show("peers")?;

@@ -19,9 +19,8 @@ use super::layout::{
     FIRST_WAN_HOST_NUMBER, HUB_GATEWAY, INTERNET_SERVER, LAN_HOST_NUMBER, LineSpec, NatKind, Site,
     SitesSpec,
 };
-use super::router::HA_DEVICE;
 use crate::gateway::run_on_host;
-use crate::site::{Dnsmasq, HOST_DEVICE, new_host};
+use crate::site::{Dnsmasq, host_on};
 
 /// The device by which a gateway faces the Internet.
 const OUTSIDE_DEVICE: &str = "outside";
@@ -53,18 +52,12 @@ pub(super) struct Line {
 impl Network {
     pub(super) fn build(spec: &SitesSpec, directory: &Path) -> Result<Self> {
         let switch = Switch::new("switch")?;
-        switch.add_bridge(HUB_WAN)?;
-        switch.add_bridge(HA_DEVICE)?;
-        let internet = new_host(&switch, "inet", HUB_WAN)?;
-        internet.enable_forwarding()?;
-        run_on_host(
-            &internet,
-            &format!("ip address add {HUB_GATEWAY}/24 dev {HOST_DEVICE}"),
-        )?;
-        run_on_host(
-            &internet,
-            &format!("ip address add {INTERNET_SERVER}/32 dev lo"),
-        )?;
+        let internet = host_on("inet", HUB_WAN)
+            .forwarding()
+            .address(format!("{HUB_GATEWAY}/24"))
+            .device("lo")
+            .address(INTERNET_SERVER)
+            .build_on(&switch)?;
         let (mut lines, mut lan_hosts) = (Vec::new(), Vec::new());
         for line in &spec.lines {
             lines.push(Line::build(*line, spec, (&switch, &internet), directory)?);
@@ -93,27 +86,17 @@ impl Network {
 
 /// Creates the LAN of `site`, whose bridge has the site's name. Returns the host on it.
 fn build_lan(switch: &Switch, site: Site) -> Result<Host> {
-    switch.add_bridge(&site.name())?;
-    let host = new_host(switch, &format!("{}-pc", site.name()), &site.name())?;
+    // With a short retransmission timeout, the defaults would end a connection attempt too early.
+    let host = host_on(&format!("{}-pc", site.name()), &site.name())
+        .sysctl("ipv4.tcp_syn_retries", "30")
+        .sysctl("ipv4.tcp_synack_retries", "30")
+        .address(format!("{}/24", site.ipv4_address(LAN_HOST_NUMBER)))
+        .address(format!("{}/64", site.ipv6_address(LAN_HOST_NUMBER)))
+        .gateway(site.ipv4_address(1))
+        .gateway(site.ipv6_address(1))
+        .build_on(switch)?;
     // Faster retransmissions of all flows would overload an unoptimised hub.
     let _needs_linux_6_15 = host.set_sysctl("ipv4.tcp_rto_max_ms", "2500");
-    // With a short retransmission timeout, the defaults would end a connection attempt too early.
-    host.set_sysctl("ipv4.tcp_syn_retries", "30")?;
-    host.set_sysctl("ipv4.tcp_synack_retries", "30")?;
-    for line in [
-        format!(
-            "address add {}/24 dev {HOST_DEVICE}",
-            site.ipv4_address(LAN_HOST_NUMBER)
-        ),
-        format!(
-            "address add {}/64 dev {HOST_DEVICE} nodad",
-            site.ipv6_address(LAN_HOST_NUMBER)
-        ),
-        format!("route add default via {}", site.ipv4_address(1)),
-        format!("route add default via {}", site.ipv6_address(1)),
-    ] {
-        run_on_host(&host, &format!("ip {line}"))?;
-    }
     Ok(host)
 }
 
@@ -125,30 +108,20 @@ impl Line {
         directory: &Path,
     ) -> Result<Self> {
         let name = spec.name();
-        switch.add_bridge(&name)?;
-        let gateway = new_host(switch, &format!("gw{}", spec.number), &name)?;
-        gateway.enable_forwarding()?;
-        gateway.set_sysctl("ipv4.conf.all.promote_secondaries", "1")?;
+        let gateway = host_on(&format!("gw{}", spec.number), &name)
+            .forwarding()
+            .sysctl("ipv4.conf.all.promote_secondaries", "1")
+            .address(format!("{}/24", spec.inside_address(1)))
+            .build_on(switch)?;
         let delay_line = DelayLine::between(
             [(&gateway, OUTSIDE_DEVICE), (internet, &name)],
             sites.impairment,
             sites.loss_seed.rotate_left(8) ^ u64::from(spec.number),
         )?;
         let [upstream, outside] = [1, FIRST_WAN_HOST_NUMBER].map(|it| spec.outside_address(it));
-        run_on_host(
-            internet,
-            &format!("ip address add {upstream}/24 dev {name}"),
-        )?;
-        for line in [
-            format!(
-                "ip address add {}/24 dev {HOST_DEVICE}",
-                spec.inside_address(1)
-            ),
-            format!("ip address add {outside}/24 dev {OUTSIDE_DEVICE}"),
-            format!("ip route add default via {upstream}"),
-        ] {
-            run_on_host(&gateway, &line)?;
-        }
+        internet.add_address(&name, format!("{upstream}/24"))?;
+        gateway.add_address(OUTSIDE_DEVICE, format!("{outside}/24"))?;
+        gateway.add_route("default", upstream)?;
         if let Some(kind) = spec.nat {
             run_on_host(&gateway, &nat_command(kind))?;
         } else {
@@ -190,10 +163,8 @@ impl Line {
         let old = self.outside_address();
         self.outside_host_number += 1;
         let new = self.outside_address();
-        run_on_host(
-            &self.gateway,
-            &format!("ip address add {new}/24 dev {OUTSIDE_DEVICE}"),
-        )?;
+        self.gateway
+            .add_address(OUTSIDE_DEVICE, format!("{new}/24"))?;
         run_on_host(
             &self.gateway,
             &format!("ip address del {old}/24 dev {OUTSIDE_DEVICE}"),

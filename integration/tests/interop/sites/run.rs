@@ -11,16 +11,18 @@ use lab::observe::HaView;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::config::{self, HUB_WAN, LAN};
+use super::config::{self, HUB_WAN};
 use super::faults::{Fault, RestartTarget, StopSignal};
 use super::flow::{Flow, POLL_INTERVAL, Transport};
 use super::layout::{HUB, HubForm, Site, SitesSpec};
 use super::network::Network;
 use super::plaintext::UplinkCapture;
-use super::router::{HA_DEVICE, Router};
+use super::router::{HA_DEVICE, Router, router_host, single_node_router};
 use super::traffic::Traffic;
+use crate::router;
 use crate::site::{elapsed_since, log_event};
 
 /// The time limit for the busy flows to recover from a fault, and again for the idle ones. It allows for a loaded
@@ -126,8 +128,7 @@ impl<'a> SitesRun<'a> {
                 self.await_data_on_all_flows()?;
                 log_event("  power returns");
                 let (_, router) = self.routers.get_mut(active).context("no such node")?;
-                router.restore_links(&self.network.switch)?;
-                router.start()?;
+                router.restore_power(&self.network.switch)?;
             }
             Fault::NatFlush(line) => self.network.line_mut(line)?.flush_nat()?,
             Fault::NewPublicAddress(line) => {
@@ -169,15 +170,17 @@ impl<'a> SitesRun<'a> {
             .collect();
         for router in &mut routers {
             match signal {
-                StopSignal::Kill => router.kill(),
-                StopSignal::Terminate => router.send_sigterm()?,
+                StopSignal::Kill => router.kill()?,
+                StopSignal::Terminate => router.signal(Signal::SIGTERM)?,
             }
         }
         if signal == StopSignal::Terminate {
-            routers.iter_mut().try_for_each(|it| it.await_exit())?;
+            routers
+                .iter_mut()
+                .try_for_each(|it| it.wait_for_exit().map(drop))?;
         }
         std::thread::sleep(down_time);
-        routers.into_iter().try_for_each(Router::start)
+        routers.into_iter().try_for_each(|it| it.start())
     }
 
     /// Moves the hub's active role away from the machine with the index `active`.
@@ -191,12 +194,12 @@ impl<'a> SitesRun<'a> {
         };
         // The request is refused until the other node has all sessions.
         wait::until(request, || {
-            router.run_cli(request)?.expect_exit(0, &[]).map(Some)
+            router.run_line(request)?.expect_exit(0, &[]).map(Some)
         })?;
         wait::until_true("the role to move", || Ok(!router.ha_status()?.is_active()))?;
         if !is_pair {
             router
-                .run_cli("request ha maintenance --end")?
+                .run_line("request ha maintenance --end")?
                 .expect_exit(0, &[])?;
         }
         Ok(())
@@ -273,37 +276,41 @@ impl<'a> SitesRun<'a> {
 
     fn start_hub(&mut self, directory: &Path) -> Result<()> {
         let (spec, switch) = (self.spec, &self.network.switch);
-        let mut links = vec![
-            (LAN.to_owned(), HUB.name()),
-            (HUB_WAN.to_owned(), HUB_WAN.to_owned()),
-        ];
-        links.extend(
-            (spec.hub == HubForm::Pair).then(|| (HA_DEVICE.to_owned(), HA_DEVICE.to_owned())),
-        );
-        let mut first = Router::new("hub-a", switch, &links, directory)?;
-        let configuration = config::hub_config(spec, "hub-a", Side::A);
-        if spec.hub == HubForm::SingleNode {
-            first.start_single_node("hub-a", &configuration)?;
-            self.routers.push((HUB, first));
+        let name = |side: Side| format!("hub-{}", side.name());
+        let host = |side| router_host(&name(side), &HUB.name()).port(HUB_WAN, HUB_WAN);
+        let config = |side| config::hub_config(spec, &name(side), side);
+        if spec.hub == HubForm::Pair {
+            let pair = router()
+                .named("hub-a", "hub-a")
+                .unbound_ha_link()
+                .config(&config(Side::A));
+            let [a, b] = Side::BOTH.map(|side| {
+                host(side)
+                    .port(HA_DEVICE, HA_DEVICE)
+                    .address(format!("{}/24", side.switched_ha_address()))
+            });
+            let first = Router::start_first(&pair, &a, switch, directory)?;
+            let second = first.start_second(&pair, &b, switch, directory)?;
+            self.routers.extend([(HUB, first), (HUB, second)]);
             return Ok(());
         }
-        let mut second = Router::new("hub-b", switch, &links, directory)?;
-        if spec.hub == HubForm::Pair {
-            first.start_pair(&mut second, "hub-a", &configuration)?;
-        } else {
-            first.start_single_node("hub-a", &configuration)?;
-            second.start_single_node("hub-b", &config::hub_config(spec, "hub-b", Side::B))?;
+        for side in Side::BOTH {
+            if side == Side::A || spec.hub == HubForm::TwoRouters {
+                let hub = single_node_router(&name(side)).config(&config(side));
+                let hub = Router::start_first(&hub, &host(side), switch, directory)?;
+                self.routers.push((HUB, hub));
+            }
         }
-        self.routers.extend([(HUB, first), (HUB, second)]);
         Ok(())
     }
 
     fn start_branches(&mut self, directory: &Path) -> Result<()> {
         for branch in self.spec.branches() {
-            let mut links = vec![(LAN.to_owned(), branch.name())];
-            links.extend(self.spec.lines_of(branch).map(|it| (it.name(), it.name())));
-            let mut router = Router::new(&branch.name(), &self.network.switch, &links, directory)?;
-            router.start_single_node(&branch.name(), &config::branch_config(self.spec, branch))?;
+            let name = branch.name();
+            let lines = self.spec.lines_of(branch).map(|it| it.name());
+            let host = lines.fold(router_host(&name, &name), |host, it| host.port(&it, &it));
+            let spec = single_node_router(&name).config(&config::branch_config(self.spec, branch));
+            let router = Router::start_first(&spec, &host, &self.network.switch, directory)?;
             self.routers.push((branch, router));
         }
         Ok(())
@@ -315,7 +322,7 @@ impl<'a> SitesRun<'a> {
             Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("sites/{}", unix_nanos()));
         fs::create_dir_all(&directory)?;
         for (_, router) in &self.routers {
-            let show = |view| router.run_cli(&format!("show {view}")).map(|it| it.text);
+            let show = |view| router.run_line(&format!("show {view}")).map(|it| it.text);
             for view in ["peers", "drops"] {
                 println!("\n{}# tandem show {view}\n{}", router.name(), show(view)?);
             }

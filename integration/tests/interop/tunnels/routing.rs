@@ -6,11 +6,10 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use integration::capture::Capture;
-use integration::flows::authority_config;
 use integration::packages::find_program;
 use integration::reply::{array_field, string_field};
 use integration::sockets::{connect_tcp, connect_udp, listen_tcp};
-use integration::{Pair, PairOptions, wait};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::process::Process;
@@ -20,8 +19,9 @@ use lab::topology::{RedundancyGroupLayout, Side};
 use lab::wireguard::{KeyPair, WireGuardGo};
 
 use super::topology::{
-    Connections, ECHO_PORT, Remote, Site, check_transfer, program, remote_address, run_on_host,
+    Connections, ECHO_PORT, Remote, Site, check_transfer, remote_address, run_on_host,
 };
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(bgp_over_ipsec_survives_a_failover),
@@ -166,9 +166,11 @@ fn wait_for_route_to_lan(remote: &Remote, query: &str) -> Result<()> {
 
 fn wait_for_bfd(site: &Site) -> Result<()> {
     wait::until_true("BFD to be up", || {
-        let sessions =
-            site.pair
-                .show_nonempty_array(site.active, "routing convergence", "bfd_sessions")?;
+        let sessions = site.pair.show_nonempty_array(
+            site.pair.active,
+            "routing convergence",
+            "bfd_sessions",
+        )?;
         Ok(sessions.iter().all(|it| {
             it.pointer("/session/state")
                 .is_some_and(|state| state == "up")
@@ -180,7 +182,7 @@ fn expect_output(site: &Site, command: &str, expected: &str) -> Result<()> {
     let arguments: Vec<_> = command.split(' ').collect();
     wait::until(command, || {
         site.pair
-            .run_cli(site.active, &arguments)?
+            .run_cli(site.pair.active, &arguments)?
             .expect_success(expected)
             .map(Some)
     })
@@ -221,8 +223,11 @@ fn bgp_over_ipsec_survives_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut site, remote) = start_sites(sandbox, &[&ipsec_settings(), BGP_SETTINGS])?;
     let _peer = start_strongswan(&site, &remote)?;
     let _bird = start_bird(&site, &remote, BIRD_BGP)?;
-    site.pair
-        .wait_for_route(site.active.other(), "198.18.5.10", "bgp 169.254.10.1 copy")?;
+    site.pair.wait_for_route(
+        site.pair.active.other(),
+        "198.18.5.10",
+        "bgp 169.254.10.1 copy",
+    )?;
     wait_for_route_to_lan(&remote, "ip route show 192.0.2.0/24")?;
     wait_for_bfd(&site)?;
     let leaks = LeakDetector::start(&site)?;
@@ -236,14 +241,14 @@ fn bgp_over_ipsec_survives_a_failover(sandbox: &Sandbox) -> Result<()> {
 
     site.fail_active_node()?;
     site.pair
-        .wait_for_route(site.active, "198.18.5.10", "bgp 169.254.10.1 fresh")?;
+        .wait_for_route(site.pair.active, "198.18.5.10", "bgp 169.254.10.1 fresh")?;
     wait_for_bfd(&site)?;
     for open in &connections {
         println!("longest stall: {:?}", open.check_alive()?);
     }
 
     run_birdc(&site, &remote, "disable static1")?;
-    wait_for_withdrawn_routes(&site, site.active, 1)?;
+    wait_for_withdrawn_routes(&site, site.pair.active, 1)?;
     leaks.check(&site)?;
     run_birdc(&site, &remote, "enable static1")?;
     connections
@@ -291,7 +296,7 @@ fn ospf_over_wireguard_survives_a_failover(sandbox: &Sandbox) -> Result<()> {
         wait_for_route_to_lan(&remote, "ip -6 route show 2001:db8:1::/64")?;
         wait_for_bfd(site)
     };
-    wait_for_routes(&site, site.active.other(), "copy")?;
+    wait_for_routes(&site, site.pair.active.other(), "copy")?;
     let leaks = LeakDetector::start(&site)?;
     let connections = [
         Connections::open(site.client(), FAR_HOST)?,
@@ -300,7 +305,7 @@ fn ospf_over_wireguard_survives_a_failover(sandbox: &Sandbox) -> Result<()> {
     ];
 
     site.fail_active_node()?;
-    wait_for_routes(&site, site.active, "fresh")?;
+    wait_for_routes(&site, site.pair.active, "fresh")?;
     for open in &connections {
         println!("longest stall: {:?}", open.check_alive()?);
     }
@@ -314,19 +319,20 @@ fn withdrawn_route_stays_off_the_uplink_until_it_is_cleared(sandbox: &Sandbox) -
     let _peer = start_strongswan(&site, &remote)?;
     let _bird = start_bird(&site, &remote, BIRD_BGP)?;
     site.pair
-        .wait_for_route(site.active, "198.18.5.10", "bgp 169.254.10.1 fresh")?;
+        .wait_for_route(site.pair.active, "198.18.5.10", "bgp 169.254.10.1 fresh")?;
     let leaks = LeakDetector::start(&site)?;
     run_birdc(&site, &remote, "disable static1")?;
-    wait_for_withdrawn_routes(&site, site.active, 1)?;
+    wait_for_withdrawn_routes(&site, site.pair.active, 1)?;
     leaks.check(&site)?;
     site.restart_failed_node()?;
-    wait_for_withdrawn_routes(&site, site.active.other(), 1)?;
+    wait_for_withdrawn_routes(&site, site.pair.active.other(), 1)?;
     site.fail_active_node()?;
     leaks.check(&site)?;
 
-    site.pair.kill(Member::Node(site.active))?;
-    site.pair.start(Member::Node(site.active))?;
-    site.pair.wait_until_active(site.active)?;
+    let active = site.pair.active;
+    site.pair.kill(Member::Node(active))?;
+    site.pair.start(Member::Node(active))?;
+    site.pair.wait_until_active(active)?;
     leaks.check(&site)?;
 
     expect_output(&site, "clear tunnel-routes 198.18.0.0/16", "198.18.5.0/24")?;
@@ -373,10 +379,10 @@ router pair routing default-instance static-route 198.18.5.0/24 20 next-hop 203.
     site.commit("router pair tunnel branch enabled false")?;
     expect_output(&site, &trace, "egress-down")?;
     leaks.check(&site)?;
-    let host = site.pair.host(Member::Node(site.active));
+    let host = site.pair.host(Member::Node(site.pair.active));
     for interface in site
         .pair
-        .show_nonempty_array(site.active, "interfaces", "interfaces")?
+        .show_nonempty_array(site.pair.active, "interfaces", "interfaces")?
     {
         let device = string_field(&interface, "device");
         if device.starts_with("tandem-t") {
@@ -390,24 +396,14 @@ fn tunnel_carries_the_traffic_of_a_lan_on_the_other_node(sandbox: &Sandbox) -> R
     let (tunnel, peer) = wireguard_settings()?;
     let more = "tenant vpn name vpn\nrouter pair tunnel branch uplink wan\nfirewall rule 10 ingress-interface branch\nfirewall rule 10 action allow\n\
                 firewall rule 20 egress-interface branch\nfirewall rule 20 action allow\n";
-    let settings = authority_config(&[DEFAULT_ROUTES, &tunnel, more].concat());
-    let edit =
-        |name: &str, text: &str| [text, if name == "site.conf" { &settings } else { "" }].concat();
-    let options = PairOptions {
-        vrrp_interval_ms: 250,
-        group_layout: RedundancyGroupLayout::PerInterface,
-        rewrite_generated_file: &edit,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, &program(), options)?;
-    for member in Member::ALL {
-        pair.start(member)?;
-    }
+    let spec = router()
+        .vrrp_interval_ms(250)
+        .groups(RedundancyGroupLayout::PerInterface)
+        .settings(&[DEFAULT_ROUTES, &tunnel, more].concat());
+    let mut pair = Pair::build(sandbox, spec)?;
+    pair.start_members()?;
     let (client, server) = (&pair.network.client, &pair.network.server);
-    run_on_host(
-        server,
-        &format!("ip address add {} dev lo", remote_address(1)),
-    )?;
+    server.add_address("lo", remote_address(1))?;
     let _peer = WireGuardGo::start(server, pair.directory(), &peer)?;
     run_on_host(server, "ip route replace 192.0.2.0/24 dev wg0")?;
     wait::until_true("each node to have one group", || {
@@ -441,10 +437,7 @@ fn check_internet_and_router_services(site: &Site, remote: &Remote) -> Result<()
          router pair tunnel branch host-service ssh access-policy vpn permission allow",
     )?;
     let internet_host = LeakDetector::CONTROL_HOST;
-    run_on_host(
-        site.provider(),
-        &format!("ip address add {internet_host} dev lo"),
-    )?;
+    site.provider().add_address("lo", internet_host)?;
     run_on_host(
         &remote.host,
         &format!("ip route add {internet_host} dev wg0"),
@@ -457,7 +450,7 @@ fn check_internet_and_router_services(site: &Site, remote: &Remote) -> Result<()
         )?
         .contains("192.0.2.80"))
     })?;
-    let node = site.pair.host(Member::Node(site.active));
+    let node = site.pair.host(Member::Node(site.pair.active));
     let _ssh = node.run(|| std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 22)))??;
     wait::until("the host service", || {
         connect_tcp(&remote.host, ([198, 18, 9, 1], 22).into()).map(Some)
@@ -481,7 +474,11 @@ firewall rule 10 action reject
     route_lan_through(&remote, "wg0")?;
     check_transfer(&remote.host, site.client(), CLIENT)?;
     ensure!(connect_tcp(&remote.host, (CLIENT, ECHO_PORT).into()).is_err());
-    ensure!(site.pair.drop_count(site.active, "firewall-rejected")? > 0);
+    ensure!(
+        site.pair
+            .drop_count(site.pair.active, "firewall-rejected")?
+            > 0
+    );
     let (source, mss) = source_and_mss_at_far_host(&site, &remote)?;
     ensure!(source == CLIENT && mss <= 1260, "{source} {mss}");
     expect_output(&site, "show device-interface", "tunnel")?;
@@ -514,7 +511,7 @@ firewall rule 10 action reject
     ensure!(source == Ipv4Addr::new(198, 18, 9, 1), "{source}");
     ensure!(
         site.pair
-            .show_nonempty_array(site.active, "uplinks", "uplinks")?
+            .show_nonempty_array(site.pair.active, "uplinks", "uplinks")?
             .len()
             == 1
     );

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field};
-use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
+use integration::sockets::{Connection, listen_tcp};
 use integration::{Pair, wait};
-use lab::cluster::Member;
-use lab::host::{Host, NetChange};
-use lab::link::DirectLink;
+use lab::host::Host;
 use lab::sandbox::Sandbox;
-use lab::topology::Side;
+use lab::site::{Fault, HostSpec};
 use lab::topology::pair_witness::ip_prefix;
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
 use runtime::Clock;
 use serde_json::Value;
+
+use crate::program;
 
 pub(super) use crate::gateway::run_on_host;
 
@@ -47,7 +47,6 @@ router pair node NODE device-interface wan network-interface wan address 2001:db
 pub(super) struct Site {
     _echo: EchoServer,
     pub(super) pair: Pair,
-    pub(super) active: Side,
 }
 
 /// A host behind the provider. Both ends of its link are named `remoteN`.
@@ -73,12 +72,11 @@ impl Site {
     /// Starts the pair with more `settings`, one per line below `config authority`. `NODE` stands for both nodes.
     pub(super) fn start(sandbox: &Sandbox, settings: &str) -> Result<Self> {
         let settings = [COMMON_SETTINGS, settings].concat();
-        let (pair, active) = Pair::start_with_settings(sandbox, &program(), &settings)?;
+        let (pair, _) = Pair::start_with_settings(sandbox, &program(), &settings)?;
         pair.network.server.enable_forwarding()?;
         Ok(Self {
             _echo: EchoServer::start(&pair.network.client, ECHO_PORT)?,
             pair,
-            active,
         })
     }
 
@@ -93,25 +91,17 @@ impl Site {
     /// Adds the remote host `number`.
     pub(super) fn add_remote(&self, number: u8) -> Result<Remote> {
         let name = format!("remote{number}");
-        let host = Host::new(&name)?;
-        DirectLink::between(&host, self.provider(), &name)?;
         let (address, v6) = (remote_address(number), remote_address_v6(number));
-        let subnets: [(IpAddr, IpAddr, u8); 2] = [
-            (
-                address.into(),
-                Ipv4Addr::from_bits(address.to_bits() - 1).into(),
-                30,
-            ),
-            (v6.into(), Ipv6Addr::from_bits(v6.to_bits() - 1).into(), 64),
-        ];
-        for (own, via, length) in subnets {
-            self.provider()
-                .apply(&[NetChange::Address(&name, ip_prefix(via, length))])?;
-            let to = ip_prefix(own, 0).trunc();
-            host.apply(&[
-                NetChange::Address(&name, ip_prefix(own, length)),
-                NetChange::Route { to, via },
-            ])?;
+        let gateway = Ipv4Addr::from_bits(address.to_bits() - 1);
+        let gateway_v6 = Ipv6Addr::from_bits(v6.to_bits() - 1);
+        let host = HostSpec::new(&name)
+            .cable(self.provider(), &name)
+            .addresses([ip_prefix(address, 30), ip_prefix(v6, 64)])
+            .gateway(gateway)
+            .gateway(gateway_v6)
+            .build()?;
+        for prefix in [ip_prefix(gateway, 30), ip_prefix(gateway_v6, 64)] {
+            self.provider().add_address(&name, prefix)?;
         }
         Ok(Remote {
             _echo: EchoServer::start(&host, ECHO_PORT)?,
@@ -133,45 +123,38 @@ impl Site {
     /// Commits `settings`, one per line below `config authority`.
     pub(super) fn commit(&self, settings: &str) -> Result<()> {
         self.pair
-            .commit_settings(self.active, &settings.lines().collect::<Vec<_>>())
+            .commit_settings(self.pair.active, &settings.lines().collect::<Vec<_>>())
     }
 
     /// Waits until the standby could take over with all sessions.
     pub(super) fn wait_until_standby_is_ready(&mut self) -> Result<()> {
-        self.active = self.pair.wait_until_ready()?;
+        self.pair.wait_until_ready()?;
         self.pair.wait_for_replication(1).map(drop)
     }
 
     /// Powers the active node off, and waits for the takeover.
     pub(super) fn fail_active_node(&mut self) -> Result<()> {
         self.wait_until_standby_is_ready()?;
-        self.pair.power_off(self.active)?;
-        self.active = self.active.other();
-        self.pair.wait_until_active(self.active).map(drop)
+        self.pair.fail_active(Fault::PowerCut)
     }
 
     /// Starts the node that [`Site::fail_active_node`] has powered off.
     pub(super) fn restart_failed_node(&mut self) -> Result<()> {
-        self.pair
-            .network
-            .restore_all_node_links(self.active.other())?;
-        self.pair.start(Member::Node(self.active.other()))?;
+        let failed = self.pair.active.other();
+        self.pair.power_on(failed)?;
         self.wait_until_standby_is_ready()
     }
 
     pub(super) fn switch_over(&mut self) -> Result<()> {
         self.wait_until_standby_is_ready()?;
-        let socket = self.pair.api_socket(self.active);
-        lab::operator::CommandClient::new(program().as_ref(), &socket).switch_over()?;
-        self.active = self.active.other();
-        self.pair.wait_until_active(self.active).map(drop)
+        self.pair.fail_active(Fault::Switchover)
     }
 
     /// Waits until `show tunnels` on the active node has `state` as the peer's state or as its reason, and returns the
     /// peer. The peer of an IPsec tunnel has the tunnel's name.
     pub(super) fn wait_for_peer(&self, name: &str, state: &str) -> Result<Value> {
         wait::until(&format!("peer {name} to be '{state}'"), || {
-            let reply = self.pair.show(self.active, "tunnels")?;
+            let reply = self.pair.show(self.pair.active, "tunnels")?;
             let mut peers = array_field(&reply, "tunnels")
                 .iter()
                 .flat_map(|it| array_field(it, "peers"));
@@ -189,17 +172,10 @@ impl Site {
     }
 }
 
-pub(super) fn program() -> String {
-    std::env::var("TANDEM_PROGRAM").unwrap_or_else(|_| crate::TANDEM_BINARY.to_owned())
-}
-
 /// Waits until `from` can connect to `address` on `to`, and checks a bulk transfer in both directions.
 pub(super) fn check_transfer(from: &Host, to: &Host, address: IpAddr) -> Result<()> {
     let listener = listen_tcp(to, address)?;
-    let mut client = wait::until(&format!("a connection to {address}"), || {
-        connect_tcp(from, listener.local_addr()?).map(Some)
-    })?;
-    check_two_way_bulk_transfer(&mut client, &mut listener.accept()?.0)
+    Connection::open(from, listener.local_addr()?, &listener).map(drop)
 }
 
 /// TCP connections that keep exchanging verified data with an echo server.

@@ -4,24 +4,22 @@ use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::flows::authority_config;
 use integration::reply::{array_field, string_field};
 use integration::sockets::{bind_udp, connect_udp, receive_datagram, udp_round_trip};
-use integration::{Pair, PairOptions, wait};
-use lab::cluster::Member;
+use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{DirectLink, PortConfig};
 use lab::sandbox::Sandbox;
+use lab::site::{Fault, HostSpec, Site, scenario};
 use lab::strongswan::{Connection, StrongSwan};
-use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use lab::topology::pppoe::{provider_options, start_provider, with_pppoe_uplink};
 use lab::traffic::EchoServer;
 use lab::wireguard::{KeyPair, WireGuardGo};
 
-use super::topology::{Connections, ECHO_PORT, check_transfer, program, run_on_host};
+use super::topology::{Connections, ECHO_PORT, check_transfer, run_on_host};
 use crate::dhcp::programs::start_dnsmasq;
+use crate::router;
 
 pub(crate) const CASES: &[Case] = &[
     case!(both_tunnels_move_to_a_dhcp_uplink_and_back),
@@ -44,7 +42,6 @@ struct Rig {
     _echo: EchoServer,
     remote: Host,
     pair: Pair,
-    active: Side,
 }
 
 impl Rig {
@@ -56,7 +53,7 @@ impl Rig {
         settings: &str,
     ) -> Result<Self> {
         let (ours, theirs) = (KeyPair::generate()?, KeyPair::generate()?);
-        let settings = authority_config(&format!(
+        let settings = format!(
             "router pair tunnel wg address 198.19.1.1 prefix-length 24
              router pair tunnel wg wireguard private-key {}
              router pair tunnel wg wireguard peer far public-key {}
@@ -72,17 +69,12 @@ impl Rig {
              firewall rule 900 action allow
              {settings}",
             ours.private, theirs.public
-        ));
-        let rewrite = |name: &str, text: &str| match name {
-            "site.conf" => edit(text) + &settings,
-            _ => text.to_owned(),
-        };
-        let options = PairOptions {
-            vrrp_interval_ms: 250,
-            rewrite_generated_file: &rewrite,
-            ..PairOptions::default()
-        };
-        let pair = Pair::build_without_starting(sandbox, &program(), options)?;
+        );
+        let spec = router()
+            .vrrp_interval_ms(250)
+            .edit_config(edit)
+            .settings(&settings);
+        let pair = Pair::build(sandbox, spec)?;
         let remote = add_remote_host(&pair.network.server)?;
         let config = format!(
             "[Interface]\nPrivateKey = {}\nListenPort = 51820\nAddress = 198.19.1.2/24\n\
@@ -109,22 +101,15 @@ impl Rig {
             ipsec,
             remote,
             pair,
-            active: Side::A,
         })
     }
 
     /// Starts the pair and runs `script`. Prints the active node's state if that fails.
     fn run(&mut self, script: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        Member::ALL
-            .into_iter()
-            .try_for_each(|it| self.pair.start(it))?;
-        self.active = self.pair.wait_until_ready()?;
-        script(self).inspect_err(|_| {
-            for view in ["tunnels", "sessions", "drops", "ha"] {
-                let output = self.pair.run_cli(self.active, &["show", view]);
-                println!("{}", output.map_or_else(|it| it.to_string(), |it| it.text));
-            }
-            println!("{}", self.pair.log_tail(Member::Node(self.active), 20));
+        self.pair.start_and_wait()?;
+        scenario::supervise(self, script).inspect_err(|_| {
+            let node = self.pair.node(self.pair.active);
+            println!("{}", node.describe(&["tunnels", "sessions"]));
         })
     }
 
@@ -159,16 +144,22 @@ impl Rig {
 
     fn fail_active_node(&mut self) -> Result<()> {
         self.pair.wait_for_replication(1)?;
-        self.pair.power_off(self.active)?;
-        self.active = self.active.other();
-        self.pair.wait_until_active(self.active).map(drop)
+        self.pair.fail_active(Fault::PowerCut)
     }
 
     fn expect_trace(&self, source: Ipv4Addr, port: u16, text: &str) -> Result<()> {
         let query = format!("{source} {WAN_ADDRESS} --protocol udp --port {port}");
-        let trace = self.pair.run_trace_command(self.active, &query, None)?;
+        let trace = self
+            .pair
+            .run_trace_command(self.pair.active, &query, None)?;
         ensure!(trace.to_string().contains(text), "{trace}");
         Ok(())
+    }
+}
+
+impl AsMut<Site> for Rig {
+    fn as_mut(&mut self) -> &mut Site {
+        &mut self.pair
     }
 }
 
@@ -179,25 +170,15 @@ fn run_ip(host: &Host, commands: &[&str]) -> Result<()> {
 }
 
 fn add_remote_host(provider: &Host) -> Result<Host> {
-    let remote = Host::new("remote")?;
-    DirectLink::between(&remote, provider, "far0")?;
+    let remote = HostSpec::new("remote")
+        .cable(provider, "far0")
+        .addresses([format!("{REMOTE}/24"), format!("{REMOTE_V6}/64")])
+        .gateway("198.51.100.1")
+        .gateway("2001:db8:3::1")
+        .build()?;
     provider.enable_forwarding()?;
-    run_ip(
-        provider,
-        &[
-            "address add 198.51.100.1/24 dev far0",
-            "address add 2001:db8:3::1/64 dev far0 nodad",
-        ],
-    )?;
-    run_ip(
-        &remote,
-        &[
-            &format!("address add {REMOTE}/24 dev far0"),
-            &format!("address add {REMOTE_V6}/64 dev far0 nodad"),
-            "route add default via 198.51.100.1",
-            "route add default via 2001:db8:3::1",
-        ],
-    )?;
+    provider.add_address("far0", "198.51.100.1/24")?;
+    provider.add_address("far0", "2001:db8:3::1/64")?;
     Ok(remote)
 }
 
@@ -231,17 +212,11 @@ fn both_tunnels_move_to_a_dhcp_uplink_and_back(sandbox: &Sandbox) -> Result<()> 
     );
     let mut rig = Rig::build(sandbox, REMOTE.into(), str::to_owned, &settings)?;
     let network = &rig.pair.network;
-    network.switch.add_bridge("wan2")?;
-    for host in [
-        &network.server,
-        &network.node(Side::A).host,
-        &network.node(Side::B).host,
-    ] {
-        network
-            .switch
-            .connect(host, PortConfig::new("wan2", "wan1"))?;
-    }
-    run_ip(&network.server, &["address add 198.19.9.1/24 dev wan1"])?;
+    rig.pair.add_segment("wan2", "wan1")?;
+    let provider = HostSpec::new("server")
+        .port("wan2", "wan1")
+        .address("198.19.9.1/24");
+    provider.extend(&network.server, &network.switch)?;
     let _dhcp = start_dnsmasq(
         &network.server,
         rig.pair.directory(),
@@ -311,12 +286,12 @@ fn tunnel_ports_coexist_with_forwards_and_pass_through_and_survive_a_flood(
         rig.expect_trace(SERVER, 51_820, "Tunnel wg receives")?;
         rig.expect_trace(REMOTE, 500, "Tunnel ike receives")?;
         rig.expect_trace(SERVER, 500, "exposed")?;
-        let interfaces = rig.pair.show(rig.active, "interfaces")?;
+        let interfaces = rig.pair.show(rig.pair.active, "interfaces")?;
         ensure!(!interfaces.to_string().contains("tandem-e"), "{interfaces}");
 
         flood_wireguard_port(&rig.pair.network.server)?;
         check_alive(&connections)?;
-        let reply = rig.pair.show(rig.active, "sessions")?;
+        let reply = rig.pair.show(rig.pair.active, "sessions")?;
         let sessions = array_field(&reply, "sessions").iter();
         let count = sessions
             .filter(|it| string_field(it, "service") == "<router-tunnel>")
@@ -328,12 +303,12 @@ fn tunnel_ports_coexist_with_forwards_and_pass_through_and_survive_a_flood(
             "firewall rule 1 ingress-interface wan",
             "firewall rule 1 action drop",
         ];
-        rig.pair.commit_settings(rig.active, &rule)?;
+        rig.pair.commit_settings(rig.pair.active, &rule)?;
         rig.expect_trace(REMOTE, 51_820, "firewall-")?;
         wait::until_true("the rule to end the sessions of the tunnels", || {
             Ok(!rig
                 .pair
-                .show(rig.active, "sessions")?
+                .show(rig.pair.active, "sessions")?
                 .to_string()
                 .contains("<router-tunnel>"))
         })

@@ -9,7 +9,6 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::{Value, json};
 
-use super::expect_cli_output;
 use crate::TANDEM_BINARY;
 use crate::gateway::run_on_host;
 
@@ -99,8 +98,7 @@ pub(super) fn diagnostic_rest_calls_enforce_roles_and_support_bundle_has_no_secr
 
 fn check_support_bundle(pair: &Pair) -> Result<()> {
     let file = format!("{}/bundle.tar.gz", pair.directory().display());
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         Side::A,
         &format!("save tech-support-info {file}"),
         0,

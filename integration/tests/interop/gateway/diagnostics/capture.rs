@@ -7,19 +7,18 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use integration::Pair;
 use integration::reply::string_field;
 use integration::sockets::{bind_udp, udp_round_trip};
-use integration::{Pair, PairOptions};
-use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{DENY_ONE_DESTINATION_CONFIG, expect_cli_output};
-use crate::TANDEM_BINARY;
-use crate::gateway::{run_on_host, with_fast_path};
+use super::DENY_ONE_DESTINATION_CONFIG;
+use crate::gateway::run_on_host;
+use crate::router;
 
 /// Capture filters that each select part of the test traffic. The last reads further into the packet than the fast path
 /// does.
@@ -105,18 +104,8 @@ pub(super) fn capture_contains_every_packet_of_a_flow_offloaded_to_xdp(
 }
 
 fn check_offloaded_capture(sandbox: &Sandbox, level: &str) -> Result<()> {
-    let edit = |name: &str, text: &str| with_fast_path(level, name, text);
-    let mut pair = Pair::build_without_starting(
-        sandbox,
-        TANDEM_BINARY,
-        PairOptions {
-            rewrite_generated_file: &edit,
-            ..PairOptions::default()
-        },
-    )?;
-    pair.network.enable_xdp_redirect()?;
-    Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
-    let active = pair.wait_until_ready()?;
+    let site = router().fast_path(level).site().xdp_redirect();
+    let (pair, active) = Pair::launch(sandbox, site)?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let server = bind_udp(&pair.network.server, SERVER.into())?;
     let exchange = || {
@@ -159,7 +148,7 @@ fn check_offloaded_capture(sandbox: &Sandbox, level: &str) -> Result<()> {
 pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (pair, active) = Pair::launch(sandbox, router())?;
     pair.commit_settings(active, &DENY_ONE_DESTINATION_CONFIG)?;
     pair.wait_for_same_config()?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
@@ -167,7 +156,7 @@ pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
 
     let relayed = format!("--node {} -c 3 udp", active.name());
     let capture = CaptureProcess::start(&pair, active.other(), "drops", &relayed)?;
-    expect_cli_output(&pair, active, "capture", 1, &["another capture"])?;
+    pair.expect_cli(active, "capture", 1, &["another capture"])?;
     send(66)?;
     send(99)?;
     let packets = decode_capture(&pair, &capture.wait_for_summary("ended by count")?)?;
@@ -201,7 +190,7 @@ pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
         ("capture -c 0", "must be from 1"),
         (format!("capture -w {file}/below").as_str(), "cannot write"),
     ] {
-        expect_cli_output(&pair, active, line, 1, &[error])?;
+        pair.expect_cli(active, line, 1, &[error])?;
     }
     pair.run_cli(
         active,

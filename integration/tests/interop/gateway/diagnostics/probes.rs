@@ -1,16 +1,17 @@
 //! Ping, service-ping, traceroute and `clear arp` against Linux hosts.
 
 use anyhow::{Result, ensure};
+use integration::Pair;
 use integration::sockets::{bind_udp, udp_round_trip};
-use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
+use lab::site::Fault;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 
-use super::{DENY_ONE_DESTINATION_CONFIG, expect_cli_output};
-use crate::TANDEM_BINARY;
+use super::DENY_ONE_DESTINATION_CONFIG;
 use crate::gateway::run_on_host;
+use crate::router;
 
 /// Ping commands with their expected exit status and output. 198.51.100.2 is behind the server, over a link with a
 /// small MTU.
@@ -55,7 +56,7 @@ fn add_hop_behind_server(pair: &Pair) -> Result<()> {
 pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     let standby = active.other();
     add_hop_behind_server(&pair)?;
     pair.commit_settings(active, &DENY_ONE_DESTINATION_CONFIG)?;
@@ -63,15 +64,13 @@ pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
     pair.wait_for_same_config()?;
     check_ping_and_traceroute(&pair, active)?;
     let ping = "ping 203.0.113.10 -c 1 --timeout 10";
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         standby,
         ping,
         0,
         &[&format!("from {} ", standby.wan_address())],
     )?;
-    expect_cli_output(
-        &pair,
+    pair.expect_cli(
         standby,
         "service-ping 203.0.113.10 --tenant lan",
         1,
@@ -80,10 +79,9 @@ pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
     check_clear_arp(&pair, active)?;
 
     pair.kill(Member::Witness)?;
-    pair.power_off(active)?;
-    pair.wait_until_active(standby)?;
-    expect_cli_output(&pair, standby, "clear arp", 0, &["cleared"])?;
-    expect_cli_output(&pair, standby, ping, 0, &["from 203.0.113.1 "])?;
+    pair.fail_over(active, Fault::PowerCut)?;
+    pair.expect_cli(standby, "clear arp", 0, &["cleared"])?;
+    pair.expect_cli(standby, ping, 0, &["from 203.0.113.1 "])?;
     pair.run_cli(
         standby,
         &[
@@ -107,20 +105,13 @@ fn check_clear_arp(pair: &Pair, active: Side) -> Result<()> {
         &pair.network.server,
         &format!("ip link set wan0 address {NEW_SERVER_MAC}"),
     )?;
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         active,
         "clear arp --interface lan --ip 203.0.113.10",
         0,
         &["cleared: 0"],
     )?;
-    expect_cli_output(
-        pair,
-        active,
-        "clear arp --ip 203.0.113.10",
-        0,
-        &["cleared: 1"],
-    )?;
+    pair.expect_cli(active, "clear arp --ip 203.0.113.10", 0, &["cleared: 1"])?;
     exchange()?;
     ensure!(
         pair.show(active, "neighbors")?
@@ -132,36 +123,32 @@ fn check_clear_arp(pair: &Pair, active: Side) -> Result<()> {
 
 fn check_ping_of_120_packets(pair: &Pair, active: Side) -> Result<()> {
     let line = "ping 192.0.2.100 -c 120 --interval 10ms --timeout 10";
-    expect_cli_output(pair, active, line, 0, &["120 sent, 120 received"])
+    pair.expect_cli(active, line, 0, &["120 sent, 120 received"])
 }
 
 fn check_ping_and_traceroute(pair: &Pair, active: Side) -> Result<()> {
     check_ping_of_120_packets(pair, active)?;
     for (line, exit, words) in PING_CASES {
-        expect_cli_output(
-            pair,
+        pair.expect_cli(
             active,
             &format!("{line} --interval 10ms --timeout 10"),
             *exit,
             words,
         )?;
     }
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         active,
         "ping 203.0.113.99 -c 1 --timeout 0.1",
         1,
         &["neighbor-unreachable"],
     )?;
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         active,
         "traceroute 198.51.100.2",
         0,
         &["1  203.0.113.10 ", "2  198.51.100.2 "],
     )?;
-    expect_cli_output(
-        pair,
+    pair.expect_cli(
         active,
         "traceroute 198.51.100.201 -m 2 -w 0.1",
         1,

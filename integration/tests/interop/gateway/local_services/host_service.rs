@@ -170,10 +170,7 @@ pub(super) fn host_service_port_is_reachable_only_if_its_access_policy_allows(
     )?;
     is_dropped(&pair.network.server, "host-service-denied")?;
     // The kernel must not accept its internal address from the LAN.
-    run_on_host(
-        client,
-        &format!("ip route add 198.19.240.1 via {}", active.lan_address()),
-    )?;
+    client.add_route("198.19.240.1", active.lan_address())?;
     connect_udp(client, "198.19.240.1:123".parse()?)?.send(b"time")?;
     expect_no_datagram(&ntp, Duration::from_millis(300))?;
     ensure!(run_on_host(node, "ip route")? == routes);

@@ -10,14 +10,15 @@ use lab::cluster::Member;
 use lab::host::Host;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
+use lab::site::HostSpec;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS_V6};
 
 use super::{configure_lan_interface, run_on_host, start_pair_with_hooks, wait_for_output};
 
-fn add_slaac_host(pair: &Pair, trunk: &VlanTrunk, vlan: u16) -> Result<Host> {
+fn add_slaac_host(pair: &Pair, vlan: u16) -> Result<Host> {
     let name = format!("v{vlan}");
-    let host = trunk.create_host_in_vlan(&pair.network.switch, &name, vlan)?;
+    let host = pair.add_host(&HostSpec::new(&name).port(&format!("lan-{vlan}"), "lan0"))?;
     host.set_sysctl("ipv6.conf.lan0.accept_ra", "1")?;
     configure_lan_interface(
         pair,
@@ -55,11 +56,8 @@ pub(super) fn slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, first) = start_pair_with_hooks(sandbox, "", "")?;
-    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20])?;
-    let hosts = [
-        add_slaac_host(&pair, &trunk, 10)?,
-        add_slaac_host(&pair, &trunk, 20)?,
-    ];
+    let _trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20])?;
+    let hosts = [add_slaac_host(&pair, 10)?, add_slaac_host(&pair, 20)?];
     let [staff, guest] = &hosts;
     let mut monitor = Command::new(packages::find_program("ip")?);
     monitor.args(["-6", "monitor", "route"]);

@@ -59,14 +59,8 @@ impl Delegation {
         directory: &Path,
     ) -> Result<Self> {
         let block = format!("2001:db8:{number}0");
-        run_on_host(
-            host,
-            &format!("ip address add 2001:db8:999::{number}/64 dev eth1"),
-        )?;
-        run_on_host(
-            internet,
-            &format!("ip route add {block}00::/40 via 2001:db8:999::{number}"),
-        )?;
+        host.add_address("eth1", format!("2001:db8:999::{number}/64"))?;
+        internet.add_route(format!("{block}00::/40"), format!("2001:db8:999::{number}"))?;
         // Like a real provider, it drops packets from the other provider's addresses (BCP 38).
         run_on_host(
             host,

@@ -90,7 +90,7 @@ fn count_active_nodes(run: &SiteRun<'_>) -> usize {
 /// Waits for the recovery, and fails if `active` has ever stepped down. A short change would escape the status polls.
 fn expect_never_displaced(run: &mut SiteRun<'_>, active: Side) -> Result<()> {
     ensure!(run.await_recovery()? == active, "the role has moved");
-    let log = std::fs::read_to_string(run.cluster.node(active)?.log_path())?;
+    let log = std::fs::read_to_string(run.cluster.node(active)?.instance.log_path())?;
     ensure!(log.contains("to=active"), "the log has no takeover");
     ensure!(
         !log.contains("from=active"),

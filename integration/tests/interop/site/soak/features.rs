@@ -17,7 +17,7 @@ use crate::site::clients::datagram;
 use crate::site::layout::HA_DEVICE;
 use crate::site::model::ServiceDependency;
 use crate::site::run::{STEP_TIMEOUT, SiteRun};
-use crate::site::topology::{HOST_DEVICE, STATIC_HOST_NUMBER, new_host};
+use crate::site::topology::{HOST_DEVICE, STATIC_HOST_NUMBER, host_on};
 use crate::site::web_server::WebServer;
 
 /// The key whose hash is in `features.conf`.
@@ -37,11 +37,8 @@ impl FurtherFeatures {
     /// Starts the neighbours and collectors, and commits `features.conf`.
     pub(super) fn start(run: &mut SiteRun<'_>) -> Result<Self> {
         let topology = &run.cluster.topology;
-        let collector = new_host(&topology.switch, "collect", HA_DEVICE)?;
-        run_on_host(
-            &collector,
-            &format!("ip address add 198.18.0.50/24 dev {HOST_DEVICE}"),
-        )?;
+        let collector = host_on("collect", HA_DEVICE).build_on(&topology.switch)?;
+        collector.add_address(HOST_DEVICE, "198.18.0.50/24")?;
         let listen = |port| -> Result<_> {
             let socket = collector.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))??;
             socket.set_nonblocking(true)?;

@@ -37,7 +37,7 @@ pub(super) struct UsageHistory(BTreeMap<(&'static str, Resource), Vec<u64>>);
 impl UsageHistory {
     pub(super) fn sample(&mut self, machines: &[Machine]) -> Result<()> {
         for machine in machines {
-            let processes = with_descendants(machine.process_id()?.into());
+            let processes = with_descendants(machine.instance.process_id()?.into());
             let sum = |key| processes.iter().filter_map(|it| status(it, key)).sum();
             let descriptors = processes.iter().flat_map(|it| entries(&it.join("fd")));
             let usage = [

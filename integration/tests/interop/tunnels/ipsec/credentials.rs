@@ -21,7 +21,7 @@ pub(super) fn ipsec_keeps_keys_and_identities_as_text(sandbox: &Sandbox) -> Resu
     let id = r#"a" } local { # \ %s"#;
     let (site, branch) = start(sandbox, &stock_connection(), &default_tunnel(1))?;
     site.wait_for_peer("branch1", "up")?;
-    let ids = daemons(&site, site.active)?;
+    let ids = daemons(&site, site.pair.active)?;
 
     site.commit(&ipsec_settings(
         1,
@@ -35,7 +35,7 @@ pub(super) fn ipsec_keeps_keys_and_identities_as_text(sandbox: &Sandbox) -> Resu
         ..Connection::new(WAN_ADDRESS.into(), &key)
     })?;
     branch.check_transfers(&site)?;
-    ensure!(daemons(&site, site.active)? == ids);
+    ensure!(daemons(&site, site.pair.active)? == ids);
 
     for leaf in ["pre-shared-key", "local-id", "remote-id", "esp-proposal"] {
         let setting = ipsec_settings(1, &format!(r#"{leaf} "aes256gcm16\n}} {MARKER}""#));

@@ -88,7 +88,7 @@ fn survive_takeovers(sandbox: &Sandbox, rounds: usize) -> Result<()> {
 
 /// The standby's daemons have their connection, but no SA, and send nothing.
 fn check_silent_standby(site: &Site, tunnel_count: usize) -> Result<()> {
-    let ids = daemons(site, site.active.other())?;
+    let ids = daemons(site, site.pair.active.other())?;
     ensure!(ids.len() == tunnel_count, "{ids:?}");
     for id in &ids {
         let socket = format!("unix:///proc/{id}/root/run/charon.vici");

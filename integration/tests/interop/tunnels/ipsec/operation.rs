@@ -29,7 +29,7 @@ pub(super) fn ipsec_tunnels_are_isolated_from_each_other_and_the_node(
     site.wait_for_peer("branch1", "up")?;
     let connections = Connections::open(site.client(), first.addresses()[0])?;
     check_node_is_unreachable(&site, &first)?;
-    let ids = daemons(&site, site.active)?;
+    let ids = daemons(&site, site.pair.active)?;
 
     let second = Branch::add(
         &site,
@@ -66,12 +66,12 @@ pub(super) fn ipsec_tunnels_are_isolated_from_each_other_and_the_node(
         "commit",
     ];
     site.pair
-        .run_cli(site.active, &commands)?
+        .run_cli(site.pair.active, &commands)?
         .expect_success("is committed")?;
     sender.send_to(b"after", client.local_addr()?)?;
     expect_no_datagram(&client, SILENCE)?;
     wait::until_true("only the first daemon", || {
-        Ok(daemons(&site, site.active)? == ids)
+        Ok(daemons(&site, site.pair.active)? == ids)
     })?;
     connections.check_alive()?;
     ensure!(first.count_in_log("established between") == 1);
@@ -81,17 +81,17 @@ pub(super) fn ipsec_tunnels_are_isolated_from_each_other_and_the_node(
 /// Datagrams from the tunnel reach the LAN, but no socket of the node or of the tunnel's namespace.
 fn check_node_is_unreachable(site: &Site, branch: &Branch) -> Result<()> {
     const PORT: u16 = 5000;
-    let path = format!("/proc/{}/ns/net", daemons(site, site.active)?.concat());
+    let path = format!("/proc/{}/ns/net", daemons(site, site.pair.active)?.concat());
     let bind = || std::net::UdpSocket::bind((ANY, PORT));
     let sockets = [
         NetNs::open(path.as_ref())?.run(bind)??,
-        site.pair.host(Member::Node(site.active)).run(bind)??,
+        site.pair.host(Member::Node(site.pair.active)).run(bind)??,
     ];
     let (host, [source, _]) = (&branch.remote.host, branch.addresses());
     run_on_host(host, &format!("ip rule add from {source} table 7"))?;
     run_on_host(host, &format!("ip route add default dev {DEVICE} table 7"))?;
     let sender = bind_udp(host, source)?;
-    let (transfer, node) = (Ipv4Addr::new(169, 254, 10, 5), site.active);
+    let (transfer, node) = (Ipv4Addr::new(169, 254, 10, 5), site.pair.active);
     for address in [
         transfer,
         LAN_GATEWAY,
@@ -114,17 +114,17 @@ pub(super) fn ipsec_daemon_is_replaced_when_it_fails(sandbox: &Sandbox) -> Resul
     site.wait_for_peer("branch1", "up")?;
     let connections = Connections::open(site.client(), branch.addresses()[0])?;
     for signal in ["KILL", "STOP"] {
-        let id = daemons(&site, site.active)?.concat();
+        let id = daemons(&site, site.pair.active)?.concat();
         run_on_host(site.client(), &format!("kill -{signal} {id}"))?;
         wait::until_true("a new daemon", || {
-            Ok(!daemons(&site, site.active)?.contains(&id))
+            Ok(!daemons(&site, site.pair.active)?.contains(&id))
         })?;
         connections.check_alive()?;
         site.wait_until_standby_is_ready()?;
     }
 
     // The mount is private to the test's sandbox.
-    let standby = site.active.other();
+    let standby = site.pair.active.other();
     run_on_host(
         site.client(),
         &format!("mount -n --bind /dev/null {CHARON}"),

@@ -64,24 +64,22 @@ pub(super) fn wireguard_peers_and_tunnel_are_removed_under_traffic(
     }
     vpn.site
         .pair
-        .wait_for_ha_verdict(vpn.site.active, "protected")?;
+        .wait_for_ha_verdict(vpn.site.pair.active, "protected")?;
     vpn.site
         .pair
-        .run_cli(vpn.site.active, &["shell", "rollback 1"])?
+        .run_cli(vpn.site.pair.active, &["shell", "rollback 1"])?
         .expect_success("committed")?;
     wait_for_reply(&steady)?;
     internet.check_alive()?;
+    let active = vpn.site.pair.active;
     vpn.site
         .pair
-        .expect_no_failover(vpn.site.active, Duration::from_secs(1))
+        .expect_no_failover(active, Duration::from_secs(1))
 }
 
 fn delete(vpn: &Vpn, path: &str) -> Result<()> {
     let line = format!("delete config authority {path}");
-    vpn.site
-        .pair
-        .run_cli(vpn.site.active, &["shell", &line, "commit"])?
-        .expect_success("is committed")
+    vpn.site.pair.commit_lines(vpn.site.pair.active, &line)
 }
 
 /// Allows the nodes half a second to apply the last commit.
@@ -129,7 +127,7 @@ pub(super) fn wireguard_follows_new_endpoints_keys_and_mtu(sandbox: &Sandbox) ->
         branch.remote.host.apply(&[NetChange::Mtu("wg0", mtu)])?;
         wait::until_true("the new MTU", || {
             Ok(
-                run_in_tunnel_namespace(site, site.active, "ip link show wg0")?
+                run_in_tunnel_namespace(site, site.pair.active, "ip link show wg0")?
                     .contains(&format!("mtu {mtu}")),
             )
         })?;

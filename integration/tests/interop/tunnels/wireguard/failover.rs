@@ -83,7 +83,10 @@ fn check_standby_is_silent(vpn: &Vpn, branch: &Peer) -> Result<()> {
             site.pair.directory(),
         )
     };
-    let (active, standby) = (capture(site.active)?, capture(site.active.other())?);
+    let (active, standby) = (
+        capture(site.pair.active)?,
+        capture(site.pair.active.other())?,
+    );
     // Longer than the interval of repeated initiations.
     std::thread::sleep(Duration::from_secs(6));
     ensure!(
@@ -96,7 +99,7 @@ fn check_standby_is_silent(vpn: &Vpn, branch: &Peer) -> Result<()> {
     );
     let handshakes = super::faults::run_in_tunnel_namespace(
         site,
-        site.active.other(),
+        site.pair.active.other(),
         "wg show wg0 latest-handshakes",
     )?;
     ensure!(
@@ -162,8 +165,8 @@ pub(super) fn wireguard_takeover_reaches_200_peers(sandbox: &Sandbox) -> Result<
         .iter()
         .map(|it| it.settings(&format!("endpoint {}", it.remote.address)))
         .collect();
-    let config = vpn.site.pair.running_config(vpn.site.active)?
-        + &integration::flows::authority_config(&settings);
+    let config = vpn.site.pair.running_config(vpn.site.pair.active)?
+        + &lab::site::authority_config(&settings);
     let default_timers =
         config.replace("advertisement-interval  250", "advertisement-interval  100");
     ensure!(
@@ -172,7 +175,7 @@ pub(super) fn wireguard_takeover_reaches_200_peers(sandbox: &Sandbox) -> Result<
     );
     vpn.site
         .pair
-        .commit(vpn.site.active, &default_timers)?
+        .commit(vpn.site.pair.active, &default_timers)?
         .expect_success("committed")?;
     wait_until_all_are_up(&vpn, peers.len())?;
     // The router contacts the peers in the order of their keys.
@@ -199,10 +202,10 @@ pub(super) fn wireguard_takeover_reaches_200_peers(sandbox: &Sandbox) -> Result<
 
 fn wait_until_all_are_up(vpn: &Vpn, count: usize) -> Result<()> {
     wait::until_true("all peers to be up", || {
-        let tunnels = vpn
-            .site
-            .pair
-            .show_nonempty_array(vpn.site.active, "tunnels", "tunnels")?;
+        let tunnels =
+            vpn.site
+                .pair
+                .show_nonempty_array(vpn.site.pair.active, "tunnels", "tunnels")?;
         let peers = tunnels.iter().flat_map(|it| array_field(it, "peers"));
         let up = peers.filter(|it| string_field(it, "state") == "up").count();
         ensure!(up == count, "{up} of {count}");

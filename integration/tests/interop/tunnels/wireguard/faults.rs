@@ -20,7 +20,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{Vpn, start_probe, wait_for_reply};
-use crate::tunnels::topology::{ECHO_PORT, Site, program, remote_address, run_on_host};
+use crate::program;
+use crate::tunnels::topology::{ECHO_PORT, Site, remote_address, run_on_host};
 
 /// The directory in `/proc` of the node's thread that runs in the tunnel's namespaces.
 pub(super) fn tunnel_thread(site: &Site, node: Side) -> Result<PathBuf> {
@@ -159,9 +160,9 @@ pub(super) fn wireguard_daemon_and_links_are_repaired(sandbox: &Sandbox) -> Resu
         (Signal::SIGSTOP, false),
     ] {
         let node = if is_active {
-            site.active
+            site.pair.active
         } else {
-            site.active.other()
+            site.pair.active.other()
         };
         if let Some(daemon) = daemon_of(site, node)? {
             kill(daemon, signal)?;
@@ -173,12 +174,12 @@ pub(super) fn wireguard_daemon_and_links_are_repaired(sandbox: &Sandbox) -> Resu
         site.wait_until_standby_is_ready()?;
     }
     for fault in ["del inner", "del outer", "set outer down", "del wg0"] {
-        run_in_tunnel_namespace(site, site.active, &format!("ip link {fault}"))?;
+        run_in_tunnel_namespace(site, site.pair.active, &format!("ip link {fault}"))?;
         wait_for_reply(&probe).context(fault)?;
         site.wait_until_standby_is_ready()?;
     }
     // An open namespace keeps the devices of the crashed process.
-    let standby = site.active.other();
+    let standby = site.pair.active.other();
     let _namespace = fs::File::open(tunnel_thread(site, standby)?.join("ns/net"))?;
     site.pair.kill(Member::Node(standby))?;
     site.restart_failed_node()?;
@@ -188,7 +189,7 @@ pub(super) fn wireguard_daemon_and_links_are_repaired(sandbox: &Sandbox) -> Resu
 
 pub(super) fn wireguard_missing_program_makes_a_node_unready(sandbox: &Sandbox) -> Result<()> {
     let mut site = Vpn::start(sandbox)?.site;
-    let (standby, wg) = (site.active.other(), find_program("wg")?);
+    let (standby, wg) = (site.pair.active.other(), find_program("wg")?);
     site.pair.terminate(Member::Node(standby))?;
     let mut command = Command::new("unshare");
     // Shared mounts let the later unmount reach the tunnel's namespace.
@@ -236,7 +237,7 @@ os.execv(sys.argv[2], sys.argv[2:])
 pub(super) fn wireguard_works_without_bpf(sandbox: &Sandbox) -> Result<()> {
     let mut vpn = Vpn::start(sandbox)?;
     let branch = vpn.connect_branch(1, remote_address(1))?;
-    let node = Member::Node(vpn.site.active.other());
+    let node = Member::Node(vpn.site.pair.active.other());
     vpn.site.pair.terminate(node)?;
     let mut command = Command::new(find_program("python3")?);
     command.args([

@@ -23,7 +23,7 @@ pub(super) fn wireguard_added_user_reaches_the_lan_but_not_the_node(
 ) -> Result<()> {
     let vpn = Vpn::start(sandbox)?;
     let (site, pair) = (&vpn.site, &vpn.site.pair);
-    let output = pair.run_cli(site.active, &["tunnel", "add-user", "vpn", "laptop"])?;
+    let output = pair.run_cli(site.pair.active, &["tunnel", "add-user", "vpn", "laptop"])?;
     output.expect_success("[Interface]")?;
     let config = decode_qr_code(&output.text, pair.directory())?;
     ensure!(
@@ -77,7 +77,7 @@ pub(super) fn wireguard_user_is_confined_to_the_named_networks(sandbox: &Sandbox
     let (site, pair) = (&vpn.site, &vpn.site.pair);
     let network = format!("{CLIENT}/32");
     let output = pair.run_cli(
-        site.active,
+        site.pair.active,
         &["tunnel", "add-user", "vpn", "guest", "--network", &network],
     )?;
     output.expect_success("reach only")?;
@@ -92,7 +92,7 @@ pub(super) fn wireguard_user_is_confined_to_the_named_networks(sandbox: &Sandbox
         "firewall rule 1 ingress-interface vpn",
         "firewall rule 1 action allow",
     ];
-    pair.commit_settings(site.active, &general)?;
+    pair.commit_settings(site.pair.active, &general)?;
     daemon.wg(&[
         "set",
         "wg0",
@@ -111,12 +111,12 @@ pub(super) fn wireguard_user_is_confined_to_the_named_networks(sandbox: &Sandbox
 
     let wider =
         format!("router pair tunnel vpn wireguard peer guest allowed-network {CLIENT_V6}/128");
-    pair.commit_settings(site.active, &[&wider])?;
+    pair.commit_settings(site.pair.active, &[&wider])?;
     check_transfer(&guest.host, site.client(), CLIENT_V6.into())
 }
 
 fn check_node_is_unreachable(vpn: &Vpn, user: &Host) -> Result<()> {
-    let (pair, side) = (&vpn.site.pair, vpn.site.active);
+    let (pair, side) = (&vpn.site.pair, vpn.site.pair.active);
     let listener = bind_udp(pair.host(Member::Node(side)), Ipv6Addr::UNSPECIFIED.into())?;
     let port = listener.local_addr()?.port();
     let ha_address = side.switched_ha_address().into();
