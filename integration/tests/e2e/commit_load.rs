@@ -212,8 +212,7 @@ impl Client {
     /// Commits a text that no other commit has. Returns the latest revision, if the reply names it.
     fn commit(&self, iteration: u64, base_revision: u64) -> Result<Option<u64>> {
         let (first_text, number) = (&self.first_text, self.number);
-        let name = format!("load-{number}-{iteration}");
-        let text = format!("{first_text}config authority tenant {name} name {name}\n");
+        let text = format!("{first_text}# commit {iteration} of client {number}\n");
         std::fs::write(&self.file, &text)?;
         let invoked_at = now();
         let reply = self.operator.commit(&self.file, base_revision)?;
