@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use lab::cluster::{Cluster, Member};
 use lab::process::{Process, resident_bytes};
+use lab::site::{Fault, Site};
 use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::pair::site_options;
 use crate::peer::program_path;
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
@@ -65,30 +64,30 @@ impl Benchmark for BgpTakeoverArgs {
     fn measure(&self, run: &Run<'_>) -> Result<Report> {
         let (routes, clock) = (self.routes, run.clock);
         run.step("loading the table from BIRD");
-        let network = PairNetwork::build()?;
-        let bird = start_bird(&network, run.sandbox.directory(), routes)?;
-        let routing = ROUTING_CONFIG
-            .map(|line| format!("config authority router pair routing default-instance {line}\n"));
+        let routing =
+            ROUTING_CONFIG.map(|line| format!("router pair routing default-instance {line}"));
         // Use a long advertisement interval: failover is not measured, and both cores will be busy.
-        let mut testbed = run.start_pair(network, site_options(200), &routing.concat())?;
+        let pair = &mut run.build_site(run.router(200).settings(&routing.join("\n")))?;
+        let bird = start_bird(&pair.network, run.sandbox.directory(), routes)?;
+        pair.start_members()?;
         let kernel_before = kernel_memory_mib()?;
-        let first = testbed.wait_until_ready_within(STEP_TIMEOUT, &run.progress)?;
-        let (cluster, second) = (&mut testbed.cluster, first.other());
-        wait_for_reply(cluster, clock, second, "fib --rows 1", |fib| {
+        let first = pair.wait_until_ready_within(STEP_TIMEOUT)?;
+        let second = first.other();
+        wait_for_reply(pair, clock, second, "fib --rows 1", |fib| {
             fib.get("total").and_then(Value::as_u64) > Some(routes.into())
         })?;
-        let tandem_mib = |side| cluster.memory_bytes(Member::Node(side)).map(to_mib);
+        let tandem_mib = |side| pair.node(side).memory_bytes().map(to_mib);
         let memory = [
             ("Tandem on the active node", tandem_mib(first)?),
-            ("FRR on the active node", frr_memory_mib(cluster, first)?),
+            ("FRR on the active node", frr_memory_mib(pair, first)?),
             ("kernel", kernel_memory_mib()? - kernel_before),
             ("Tandem on the standby", tandem_mib(second)?),
         ];
 
         run.step("failing the active node");
         let failed_at = clock.now();
-        cluster.kill_and_cut_links(first)?;
-        let converged = wait_for_reply(cluster, clock, second, "routing convergence", |it| {
+        pair.inject(first, Fault::PowerCut)?;
+        let converged = wait_for_reply(pair, clock, second, "routing convergence", |it| {
             it.pointer("/sweeps/0").is_some()
         })?;
         let converged_s = (clock.now() - failed_at).as_secs_f64();
@@ -129,7 +128,7 @@ fn start_bird(network: &PairNetwork, directory: &Path, routes: u32) -> Result<Pr
 
 /// Repeats a `show` command on a node until `is_done` accepts the reply, and returns that reply.
 fn wait_for_reply(
-    cluster: &mut Cluster,
+    pair: &mut Site,
     clock: Clock,
     side: Side,
     command: &str,
@@ -137,8 +136,8 @@ fn wait_for_reply(
 ) -> Result<Value> {
     let deadline = clock.now() + STEP_TIMEOUT;
     loop {
-        cluster.check_running()?;
-        let reply = cluster.show_client(side).show(command)?;
+        pair.check_running()?;
+        let reply = pair.show(side, command)?;
         if is_done(&reply) {
             return Ok(reply);
         }
@@ -163,8 +162,8 @@ fn wait_for_graceful_restart(bird: &Process, clock: Clock) -> bool {
     false
 }
 
-fn frr_memory_mib(cluster: &Cluster, side: Side) -> Result<f64> {
-    let reply = cluster.show_client(side).show("routing convergence")?;
+fn frr_memory_mib(pair: &Site, side: Side) -> Result<f64> {
+    let reply = pair.show(side, "routing convergence")?;
     let daemons = reply.get("daemons").and_then(Value::as_array);
     let mut bytes = 0;
     for daemon in daemons.into_iter().flatten() {

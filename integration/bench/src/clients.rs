@@ -11,7 +11,7 @@ use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
 use lab::topology::{PairNetwork, Side};
 
 use crate::flowtable;
-use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts};
 use crate::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair, run_for_stdout};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
@@ -124,10 +124,9 @@ fn compare_routers(
         };
     // Each lab is removed before the next one starts, so that the routers do not compete for CPU time.
     let tandem = {
-        let network = PairNetwork::build()?;
-        links.apply(&network)?;
-        let mut pair = run.start_pair(network, site_options(DEFAULT_ADVERT_INTERVAL_MS), "")?;
-        pair.wait_until_ready(&run.progress)?;
+        let mut pair = run.build_site(run.router(DEFAULT_ADVERT_INTERVAL_MS))?;
+        links.apply(&pair.network)?;
+        pair.start_and_wait()?;
         measure_all("Tandem", pair.network())?
     };
     let linux = {
@@ -250,6 +249,6 @@ fn start_linux_pair(links: LinkOffloadMode, run: &Run<'_>) -> Result<KeepalivedP
     let (interval, sessions) = (DEFAULT_ADVERT_INTERVAL_MS, u16::MAX.into());
     let mut pair = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, sessions)?;
     links.apply(pair.network())?;
-    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
+    pair.wait_for_standby(SessionCounts::default())?;
     Ok(pair)
 }

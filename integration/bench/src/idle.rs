@@ -5,16 +5,17 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::cluster::{Cluster, Member};
+use lab::cluster::Member;
 use lab::host::{Host, UnknownUnicastPolicy};
 use lab::process::resident_bytes;
+use lab::site::Site;
+use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
-use lab::topology::{PairNetwork, Side};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 use serde_json::json;
 
-use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts};
 use crate::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
@@ -54,14 +55,15 @@ impl Benchmark for IdleArgs {
     fn measure(&self, run: &Run<'_>) -> Result<Report> {
         run.step("starting both pairs");
         let interval = DEFAULT_ADVERT_INTERVAL_MS;
-        let mut ours = run.start_pair(PairNetwork::build()?, site_options(interval), "")?;
+        let mut ours = run.build_site(run.router(interval))?;
+        ours.start_members()?;
         let mut theirs = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, 0)?;
         let active = (
-            ours.wait_until_ready(&run.progress)?,
-            theirs.wait_until_ready(SessionCounts::default(), &run.progress)?,
+            ours.wait_until_ready()?,
+            theirs.wait_for_standby(SessionCounts::default())?,
         );
         let of_routers = |own: Side, other: Side| -> Result<_> {
-            let node = ours.cluster.process_id(Member::Node(own))?;
+            let node = ours.process_id(Member::Node(own))?;
             Ok([
                 ResourceUsage::of_processes(&[node])?,
                 ResourceUsage::of_processes(&linux_ha_daemon_pids(
@@ -86,16 +88,16 @@ impl Benchmark for IdleArgs {
         let mut cases = cpu_and_memory_bench_cases(before, after, end - start);
         if self.commits {
             run.step("committing");
-            cases.extend(memory_growth_cases(&ours.cluster, active.0)?);
+            cases.extend(memory_growth_cases(&ours, active.0)?);
         }
         Ok(Report::new("% of a core or MiB", cases))
     }
 }
 
 /// Commits settings that restart the DNS forwarder each time, and reads the resident memory of every member.
-fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
+fn memory_growth_cases(site: &Site, active: Side) -> Result<Vec<BenchCase>> {
     const ROUTER_CONFIG_PATH: &str = "config authority router pair";
-    let (operator, mut done) = (cluster.command_client(active), 0);
+    let (operator, mut done) = (site.node(active).command_client(), 0);
     let mut readings = Member::ALL.map(|_| Vec::new());
     for count in SAMPLE_MEMORY_AFTER_COMMITS {
         for round in done..count {
@@ -127,8 +129,7 @@ fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>
         }
         done = count;
         for (member, readings) in Member::ALL.into_iter().zip(&mut readings) {
-            readings
-                .push(ResourceUsage::of_processes(&[cluster.process_id(member)?])?.resident_mib);
+            readings.push(ResourceUsage::of_processes(&[site.process_id(member)?])?.resident_mib);
         }
     }
     let cases = Member::ALL.into_iter().zip(readings).map(|(member, mib)| {

@@ -6,18 +6,17 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::load::TrafficLoad;
 use lab::operator::CommitOutcome;
-use lab::progress::Progress;
-use lab::sandbox::Sandbox;
+use lab::site::Site;
+use lab::topology::Side;
 use lab::topology::pair_witness::WAN_ADDRESS;
-use lab::topology::{PairNetwork, Side};
 use lab::traffic::stamped;
+use lab::wait::WAIT_TIMEOUT;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{SockFilter, Socket};
 
-use crate::pair::{RouterPair, SessionCounts, site_options};
+use crate::pair::{RouterPair, SessionCounts};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Run};
 
@@ -56,28 +55,23 @@ pub(crate) struct LargeSiteArgs {
 
 impl Benchmark for LargeSiteArgs {
     fn measure(&self, run: &Run<'_>) -> Result<Report> {
-        let options = site_options(self.advertisement_interval);
-        let mut pair = run.start_pair(PairNetwork::build()?, options, "")?;
-        pair.wait_until_ready(&run.progress)?;
+        let mut pair = run.start_site(run.router(self.advertisement_interval))?;
         let load = TrafficLoad::start(
             pair.network(),
             TCP_CONNECTION_COUNT,
             run.clock,
             &run.progress,
         )?;
-        let outages = |pair: &mut Testbed, vlans| {
-            run.rounds(self.rounds, || {
-                measure_outage_ms(pair, &load, vlans, &run.progress)
-            })
+        let outages = |pair: &mut Site, vlans| {
+            run.rounds(self.rounds, || measure_outage_ms(pair, &load, vlans, run))
         };
         let small = outages(&mut pair, 0)?;
 
         run.step("committing");
-        pair.wait_until_ready(&run.progress)?;
-        let site = pair.cluster.command_client(Side::A).running_config()?.text;
-        let all = measure_commit_ms(&pair, &large_site_config(&site, self, 80)?, run.sandbox)?;
-        let changed =
-            measure_commit_ms(&pair, &large_site_config(&site, self, 8080)?, run.sandbox)?;
+        pair.wait_until_ready()?;
+        let site = pair.node(Side::A).command_client().running_config()?.text;
+        let all = measure_commit_ms(&pair, &large_site_config(&site, self, 80)?, run)?;
+        let changed = measure_commit_ms(&pair, &large_site_config(&site, self, 8080)?, run)?;
         let large = outages(&mut pair, self.vlans)?;
 
         let scale = format!(
@@ -141,43 +135,37 @@ fn large_site_config(site: &str, args: &LargeSiteArgs, target_port: u16) -> Resu
 }
 
 /// Commits the configuration `text`, and returns the milliseconds from the start of the CLI until both nodes run it.
-fn measure_commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
-    let file = sandbox.directory().join("large.conf");
+fn measure_commit_ms(pair: &Site, text: &str, run: &Run<'_>) -> Result<f64> {
+    let file = run.sandbox.directory().join("large.conf");
     std::fs::write(&file, text)?;
-    let operator = pair.cluster.command_client(Side::A);
+    let operator = pair.node(Side::A).command_client();
     let base = operator.running_config()?.revision;
-    let start = pair.clock.now();
+    let start = run.clock.now();
     let CommitOutcome::Committed { revision, .. } = operator.commit(&file, base)? else {
         operator.validate(&file)?;
         bail!("the commit failed");
     };
     for side in Side::BOTH {
-        while pair.cluster.command_client(side).running_config()?.revision < revision {
+        while pair.node(side).command_client().running_config()?.revision < revision {
             ensure!(
-                pair.clock.now() - start < READY_TIMEOUT,
+                run.clock.now() - start < WAIT_TIMEOUT,
                 "node {} did not apply the commit",
                 side.name()
             );
         }
     }
-    Ok((pair.clock.now() - start).as_secs_f64() * 1e3)
+    Ok((run.clock.now() - start).as_secs_f64() * 1e3)
 }
 
 /// Fails the active node, restarts it, and returns the outage in milliseconds. The outage lasts until the probe resumes
 /// and every VLAN has had an ARP announcement, because a VLAN-aware switch learns the virtual MAC address per VLAN.
-fn measure_outage_ms(
-    pair: &mut Testbed,
-    load: &TrafficLoad,
-    vlans: u8,
-    progress: &Progress,
-) -> Result<f64> {
-    let active =
-        RouterPair::wait_until_ready(pair, SessionCounts::tcp(TCP_CONNECTION_COUNT), progress)?;
+fn measure_outage_ms(pair: &mut Site, load: &TrafficLoad, vlans: u8, run: &Run<'_>) -> Result<f64> {
+    let active = pair.wait_for_standby(SessionCounts::tcp(TCP_CONNECTION_COUNT))?;
     let capture = pair.network().client.run(capture_arp)??;
     std::thread::sleep(PAUSE_BEFORE_NODE_FAILURE);
     let failed_at = pair.kill_router(active)?;
     load.tcp.start_liveness_check();
-    load.wait_until_tcp_resumes(pair.clock, progress, || pair.check_running())?;
+    load.wait_until_tcp_resumes(run.clock, &run.progress, || pair.check_running())?;
     ensure!(
         load.tcp.confirmed_alive_count() >= TCP_CONNECTION_COUNT.into(),
         "a TCP connection did not survive"
@@ -199,7 +187,7 @@ fn measure_outage_ms(
         pending.len()
     );
     let announced_ms = Duration::from_nanos(announced_at - failed_at).as_secs_f64() * 1e3;
-    progress.print_step(&format!(
+    run.step(&format!(
         "{vlans} VLANs: probe gap {:.1} ms, last VLAN announced after {announced_ms:.1} ms",
         probe.longest_gap_ms
     ));

@@ -11,7 +11,7 @@ use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Run};
 
@@ -61,10 +61,8 @@ impl Benchmark for MulticastArgs {
 /// Fails the active node `rounds` times, and returns the outages of the multicast and of the unicast stream, in
 /// milliseconds.
 fn measure_outages(rounds: u8, run: &Run<'_>) -> Result<[Vec<f64>; 2]> {
-    let options = site_options(DEFAULT_ADVERT_INTERVAL_MS);
-    let mut testbed = run.start_pair(PairNetwork::build()?, options, MULTICAST_CONFIG)?;
-    let pair: &mut dyn RouterPair = &mut testbed;
-    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
+    let router = run.router(DEFAULT_ADVERT_INTERVAL_MS);
+    let mut pair = run.start_site(router.more_config(MULTICAST_CONFIG))?;
     let PairNetwork { client, server, .. } = pair.network();
     let [group, unicast] = [MULTICAST_GROUP, SERVER].map(|ip| SocketAddr::from((ip, STREAM_PORT)));
     let receivers = [
@@ -77,7 +75,7 @@ fn measure_outages(rounds: u8, run: &Run<'_>) -> Result<[Vec<f64>; 2]> {
     ];
     let mut outages = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
-        let active = pair.wait_until_ready(SessionCounts::udp(1), &run.progress)?;
+        let active = pair.wait_for_standby(SessionCounts::udp(1))?;
         wait_until_all_receive(&receivers, run.clock)?;
         let before = unix_nanos();
         pair.kill_router(active)?;

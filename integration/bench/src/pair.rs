@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use lab::cluster::{Cluster, Member};
-use lab::demo::Deployment;
-use lab::demo::testbed::{READY_TIMEOUT, Testbed};
-use lab::progress::Progress;
-use lab::topology::{PairNetwork, Side, SiteOptions, files};
+use lab::cluster::Member;
+use lab::site::{Fault, RouterSpec, Site, SiteSpec};
+use lab::topology::{PairNetwork, Side};
+use lab::wait::WAIT_TIMEOUT;
 
 use crate::runner::Run;
 
@@ -17,7 +16,7 @@ pub(super) trait RouterPair {
     fn network(&self) -> &PairNetwork;
     /// Waits until one router is active and the other could take over, with at least `copies` replicated sessions.
     /// Returns the active router.
-    fn wait_until_ready(&mut self, copies: SessionCounts, progress: &Progress) -> Result<Side>;
+    fn wait_for_standby(&mut self, copies: SessionCounts) -> Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
     fn kill_router(&mut self, side: Side) -> Result<u64>;
     /// Kills the processes of the router `side` and leaves its links up. Returns the time in Unix nanoseconds.
@@ -77,66 +76,33 @@ const REPLICATION_US_PER_SESSION: u64 = 50;
 /// The default advertisement interval of both Tandem and keepalived.
 pub(super) const DEFAULT_ADVERT_INTERVAL_MS: u16 = 1_000;
 
-/// The lab's site with VRRP advertisements every `vrrp_interval_ms`.
-pub(super) fn site_options(vrrp_interval_ms: u16) -> SiteOptions {
-    SiteOptions {
-        vrrp_interval_ms,
-        ..SiteOptions::default()
-    }
-}
-
 impl Run<'_> {
-    /// Starts a new cluster on `network`, with `more` lines of configuration.
-    pub(super) fn start_pair(
-        &self,
-        network: PairNetwork,
-        options: SiteOptions,
-        more: &str,
-    ) -> Result<Testbed> {
-        self.start_pair_with_config(network, options, |site| [site, more].concat())
+    /// The lab's pair with a witness, which runs the binary under test.
+    pub(super) fn router(&self, vrrp_interval_ms: u16) -> RouterSpec {
+        RouterSpec::new(self.sandbox.program()).vrrp_interval_ms(vrrp_interval_ms)
     }
 
-    /// Starts a new cluster on `network`, with the configuration that `rewrite` makes of the lab's.
-    pub(super) fn start_pair_with_config(
-        &self,
-        network: PairNetwork,
-        options: SiteOptions,
-        rewrite: impl Fn(&str) -> String,
-    ) -> Result<Testbed> {
-        let mut cluster = Cluster::create_without_starting(
-            network,
-            self.sandbox.program(),
-            self.sandbox.directory(),
-            |member, home| {
-                let mut files = files::member_files(member, home, options);
-                for file in files.iter_mut().filter(|it| it.name == "site.conf") {
-                    file.text = rewrite(&file.text);
-                }
-                files
-            },
-        )?;
-        for member in Member::ALL {
-            let data = cluster.member_directory(member).join("data");
-            if data.exists() {
-                std::fs::remove_dir_all(data)?;
-            }
-            cluster.start(member)?;
-        }
-        Ok(Testbed {
-            cluster,
-            clock: self.clock,
-            deployment: Deployment::DualNode,
-            takeovers_so_far: 0,
-        })
+    /// Builds `site` without starting its members.
+    pub(super) fn build_site(&self, site: impl Into<SiteSpec>) -> Result<Site> {
+        site.into()
+            .progress(&self.progress)
+            .build(self.sandbox.directory())
     }
 
-    /// Polls `condition` until it holds, for at most [`READY_TIMEOUT`].
+    /// Builds `site` and waits until it is ready.
+    pub(super) fn start_site(&self, site: impl Into<SiteSpec>) -> Result<Site> {
+        let mut site = self.build_site(site)?;
+        site.start_and_wait()?;
+        Ok(site)
+    }
+
+    /// Polls `condition` until it holds, for at most [`WAIT_TIMEOUT`].
     pub(super) fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
-        let deadline = self.clock.now() + READY_TIMEOUT;
+        let deadline = self.clock.now() + WAIT_TIMEOUT;
         while !condition() {
             anyhow::ensure!(
                 self.clock.now() < deadline,
-                "still waiting after {READY_TIMEOUT:?} for {what}"
+                "still waiting after {WAIT_TIMEOUT:?} for {what}"
             );
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -144,46 +110,47 @@ impl Run<'_> {
     }
 }
 
-impl RouterPair for Testbed {
+impl RouterPair for Site {
     fn network(&self) -> &PairNetwork {
-        Cluster::network(&self.cluster)
+        &self.network
     }
 
-    fn wait_until_ready(&mut self, copies: SessionCounts, progress: &Progress) -> Result<Side> {
-        let time_limit = copies.extend_timeout_for_replication(READY_TIMEOUT);
-        let active = self.wait_until_ready_within(time_limit, progress)?;
-        self.wait_for_same_epoch(progress)?;
+    fn wait_for_standby(&mut self, copies: SessionCounts) -> Result<Side> {
+        let time_limit = copies.extend_timeout_for_replication(WAIT_TIMEOUT);
+        let active = self.wait_until_ready_within(time_limit)?;
+        self.wait_for_same_epoch()?;
         if copies.total() > 0 {
-            self.wait_for_replication(active, copies.total().into(), time_limit, progress)?;
+            self.wait_for_session_count(copies.total().into(), time_limit)?;
         }
         Ok(active)
     }
 
     fn kill_router(&mut self, side: Side) -> Result<u64> {
-        Ok(self.cluster.kill_and_cut_links(side)?)
+        self.inject(side, Fault::PowerCut)
     }
 
     fn kill_processes(&mut self, side: Side) -> Result<u64> {
-        Ok(self.cluster.kill(Member::Node(side))?)
+        self.inject(side, Fault::Kill)
     }
 
     fn suspend_router(&mut self, side: Side) -> Result<u64> {
-        Ok(self.cluster.suspend_and_cut_links(side)?)
+        self.inject(side, Fault::Halt)
     }
 
     fn switch_over(&mut self, side: Side) -> Result<()> {
-        Ok(self.cluster.command_client(side).switch_over()?)
+        self.inject(side, Fault::Switchover).map(drop)
     }
 
-    fn return_to_standby(&mut self, _side: Side) -> Result<()> {
-        Ok(())
+    fn return_to_standby(&mut self, side: Side) -> Result<()> {
+        self.repair(side, Fault::Switchover)
     }
 
     fn restart(&mut self, side: Side) -> Result<()> {
-        Ok(self.cluster.restart_and_restore_links(side)?)
+        self.instance_mut(Member::Node(side)).kill_if_started()?;
+        self.power_on(side)
     }
 
     fn check_running(&mut self) -> Result<()> {
-        Ok(self.cluster.check_running()?)
+        Site::check_running(self)
     }
 }

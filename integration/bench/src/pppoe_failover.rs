@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::demo::testbed::Testbed;
 use lab::load::ECHO_PORT;
+use lab::site::Site;
 use lab::topology::PairNetwork;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::pppoe::{provider_options, start_provider, with_pppoe_uplink};
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use serde_json::json;
 
-use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Run};
 
@@ -43,15 +43,14 @@ pub(crate) struct PppoeFailoverArgs {
 
 impl Benchmark for PppoeFailoverArgs {
     fn measure(&self, run: &Run<'_>) -> Result<Report> {
-        let options = site_options(self.advertisement_interval);
+        let router = run.router(self.advertisement_interval);
         run.step("static uplink");
-        let pair = run.start_pair(PairNetwork::build()?, options, "")?;
+        let pair = run.build_site(router.clone())?;
         let fixed = measure_outages_ms(pair, self.rounds, run)?;
 
         run.step("PPPoE uplink");
-        let network = PairNetwork::build()?;
-        let provider = start_provider(&network, provider_options())?;
-        let pair = run.start_pair_with_config(network, options, with_pppoe_uplink)?;
+        let pair = run.build_site(router.edit_config(with_pppoe_uplink))?;
+        let provider = start_provider(&pair.network, provider_options())?;
         let pppoe = measure_outages_ms(pair, self.rounds, run)?;
         let counters = provider.counters();
         ensure!(
@@ -73,8 +72,8 @@ impl Benchmark for PppoeFailoverArgs {
 }
 
 /// Fails the active node `rounds` times, and returns the longest gap between the probe's replies in each round.
-fn measure_outages_ms(mut pair: Testbed, rounds: u8, run: &Run<'_>) -> Result<Vec<f64>> {
-    pair.wait_until_ready(&run.progress)?;
+fn measure_outages_ms(mut pair: Site, rounds: u8, run: &Run<'_>) -> Result<Vec<f64>> {
+    pair.start_and_wait()?;
     let PairNetwork { client, server, .. } = pair.network();
     let _server = EchoServer::start(server, ECHO_PORT)?;
     let target = (SERVER, ECHO_PORT).into();
@@ -93,7 +92,7 @@ fn measure_outages_ms(mut pair: Testbed, rounds: u8, run: &Run<'_>) -> Result<Ve
     };
     let mut outages = Vec::new();
     for round in 1..=rounds {
-        let active = RouterPair::wait_until_ready(&mut pair, sessions, &run.progress)?;
+        let active = pair.wait_for_standby(sessions)?;
         std::thread::sleep(STEADY_TRAFFIC_TIME);
         let failed_at = pair.kill_router(active)?;
         let killed_at = unix_nanos();

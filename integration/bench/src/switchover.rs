@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::failover::Implementation;
-use super::pair::{RouterPair, SessionCounts, site_options};
+use super::pair::{RouterPair, SessionCounts};
 use super::peer::{KEEPALIVED_REPORT_LABEL, KeepalivedPair};
 use super::report::{BenchCase, Report};
 use super::steal::CpuTicks;
@@ -124,7 +124,7 @@ impl Benchmark for SwitchoverArgs {
         let (mut ours, mut theirs) = Default::default();
         if self.only != Some(Implementation::Peer) {
             run.step("Tandem");
-            let mut pair = run.start_pair(PairNetwork::build()?, site_options(interval), "")?;
+            let mut pair = run.start_site(run.router(interval))?;
             ours = measure_ipv4_and_ipv6(&mut pair, self, run).context("Tandem")?;
         }
         if self.only != Some(Implementation::Ours) {
@@ -146,7 +146,7 @@ fn measure_ipv4_and_ipv6(
     args: &SwitchoverArgs,
     run: &Run<'_>,
 ) -> Result<[Vec<SwitchoverImpact>; 2]> {
-    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
+    pair.wait_for_standby(SessionCounts::default())?;
     // Let the links accept XDP redirects, as real NICs do, so that offloaded sessions stay in the kernel.
     pair.network().enable_xdp_redirect()?;
     std::thread::sleep(DEVICE_CHANGE_DETECTION_TIME);
@@ -177,7 +177,7 @@ fn measure_switchovers(
     for number in 1..=rounds {
         let before = load.tcp.report();
         let copies = SessionCounts::tcp(u32::try_from(before.alive).unwrap_or(u32::MAX));
-        let active = pair.wait_until_ready(copies, &run.progress)?;
+        let active = pair.wait_for_standby(copies)?;
         std::thread::sleep(PAUSE_BEFORE_SWITCHOVER);
         let resent = retransmitted_segments(pair.network())?;
         let passage = tap.counts();

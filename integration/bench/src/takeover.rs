@@ -11,12 +11,10 @@ use super::failover::trial::{
     RoundResult, TrialParameters, all_tcp_survived, median_outage_ms, results_table, run_trial,
 };
 use super::failover::{Implementation, Scenario};
-use super::pair::site_options;
 use super::peer::{KEEPALIVED_REPORT_LABEL, KeepalivedPair, read_nf_conntrack_max};
 use super::report::{BenchCase, Report, median_of};
 use super::runner::{Benchmark, Program, Run};
 use lab::host::UnknownUnicastPolicy;
-use lab::topology::PairNetwork;
 
 /// The VRRP advertisement interval of both Tandem and keepalived.
 const ADVERT_INTERVAL_MS: u16 = 10;
@@ -123,7 +121,7 @@ fn report(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<RoundResult>; 4])
 fn measure_tandem(trial: TrialParameters, run: &Run<'_>) -> Result<Vec<RoundResult>> {
     let sessions = trial.background_sessions.max(trial.connections);
     run.step(&format!("Tandem, {sessions} sessions"));
-    let mut pair = run.start_pair(PairNetwork::build()?, site_options(ADVERT_INTERVAL_MS), "")?;
+    let mut pair = run.start_site(run.router(ADVERT_INTERVAL_MS))?;
     run_trial(&mut pair, trial, run).context("Tandem")
 }
 

@@ -8,17 +8,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::load::ECHO_PORT;
 use lab::process::Process;
+use lab::site::Site;
 use lab::topology::pair_witness::CLIENT;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
+use lab::wait::WAIT_TIMEOUT;
 use serde_json::json;
 
 use crate::clients::workload::iperf_mbps;
 use crate::clients::{LINUX_ROUTER_LABEL, LinkOffloadMode, build_linux_router};
-use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, site_options};
+use crate::pair::{DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts};
 use crate::peer::program_path;
 use crate::report::{BenchCase, Report, median};
 use crate::runner::{Benchmark, Program, Run};
@@ -103,14 +104,13 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    fn start_pair(&self, vpn: &Vpn) -> Result<Testbed> {
-        let network = PairNetwork::build()?;
-        LinkOffloadMode::Offloads.apply(&network)?;
-        let options = site_options(DEFAULT_ADVERT_INTERVAL_MS);
+    fn start_pair(&self, vpn: &Vpn) -> Result<Site> {
+        let router = self.run.router(DEFAULT_ADVERT_INTERVAL_MS);
         let mut pair = self
             .run
-            .start_pair(network, options, &vpn.tandem_config())?;
-        pair.wait_until_ready(&self.run.progress)?;
+            .build_site(router.more_config(&vpn.tandem_config()))?;
+        LinkOffloadMode::Offloads.apply(&pair.network)?;
+        pair.start_and_wait()?;
         Ok(pair)
     }
 
@@ -120,8 +120,8 @@ impl Bench<'_> {
         let pair = self.start_pair(&vpn)?;
         let ours = self.measure_rates(&vpn, pair.network())?;
         let implementation = pair
-            .cluster
-            .command_client(Side::A)
+            .node(Side::A)
+            .command_client()
             .tunnel_implementation()?;
         drop(pair);
         if !implementation.contains(protocol.user_space_program()) {
@@ -185,7 +185,7 @@ impl Bench<'_> {
             .collect();
         // The payload tells the replies from those of an earlier call.
         let (payload, mut reply) = (unix_nanos().to_be_bytes(), [0; 8]);
-        let (mut send_at, deadline) = (self.run.clock.now(), self.run.clock.now() + READY_TIMEOUT);
+        let (mut send_at, deadline) = (self.run.clock.now(), self.run.clock.now() + WAIT_TIMEOUT);
         while !silent.is_empty() {
             if self.run.clock.now() >= send_at {
                 ensure!(send_at < deadline, "{} peers do not answer", silent.len());
@@ -223,9 +223,9 @@ impl Bench<'_> {
     }
 
     /// Fails and restarts the active node. Returns the milliseconds until the last peer has answered again.
-    fn fail_active_node(&self, pair: &mut Testbed, remotes: &[Remote]) -> Result<f64> {
+    fn fail_active_node(&self, pair: &mut Site, remotes: &[Remote]) -> Result<f64> {
         let sessions = SessionCounts::udp(u32::try_from(remotes.len())?);
-        let active = RouterPair::wait_until_ready(pair, sessions, &self.run.progress)?;
+        let active = pair.wait_for_standby(sessions)?;
         let socket = probe_socket(pair.network())?;
         self.probe_until_all_answer(&socket, remotes)?;
         std::thread::sleep(PAUSE_BEFORE_FAILURE);

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair};
 use super::report::{BenchCase, Report};
 use lab::host::UnknownUnicastPolicy;
-use lab::topology::{PairNetwork, SiteOptions};
+use lab::topology::SiteOptions;
 
 pub(crate) use self::scenario::Scenario;
 use self::trial::{
@@ -198,8 +198,11 @@ impl Benchmark for FailoverArgs {
                 )
             };
             let more = self.forward_flooded.as_ref().map_or_default(setting);
-            let network = PairNetwork::build_with_unknown_unicast(self.unknown_unicast())?;
-            let mut pair = run.start_pair(network, options, &more)?;
+            let router = run
+                .router(self.advertisement_interval)
+                .options(options)
+                .more_config(&more);
+            let mut pair = run.start_site(router.site().unknown_unicast(self.unknown_unicast()))?;
             for outcome in &mut outcomes {
                 let trial = self.trial_for(outcome.scenario);
                 outcome.tandem_rounds = run_trial(&mut pair, trial, run).context("Tandem")?;

@@ -91,7 +91,7 @@ pub(super) fn append_trial_results(
     mut trial: TrialParameters,
     run: &Run<'_>,
 ) -> anyhow::Result<()> {
-    pair.wait_until_ready(SessionCounts::default(), &run.progress)?;
+    pair.wait_for_standby(SessionCounts::default())?;
     let monitor = AdvertMonitor::listen(pair.network())?;
     let load = TrafficLoad::start(pair.network(), trial.connections, run.clock, &run.progress)?;
     let mut background_sessions =
@@ -107,7 +107,7 @@ pub(super) fn append_trial_results(
             pair.network().enable_xdp_redirect()?;
             background_sessions.send_keepalive_per_session(run.clock, &run.progress)?;
         }
-        let active = pair.wait_until_ready(copies, &run.progress)?;
+        let active = pair.wait_for_standby(copies)?;
         // Accept XDP-redirected frames as a NIC would, so that established sessions stay in the kernel.
         pair.network().enable_xdp_redirect()?;
         std::thread::sleep(QUIET_TIME_BEFORE_FAULT);
@@ -121,9 +121,9 @@ pub(super) fn append_trial_results(
         let ([started, repaired_at], mut cost) =
             run_round(pair, active, trial, &load, &monitor, run)?;
         trial.seed += 1;
-        let mut ready = pair.wait_until_ready(copies, &run.progress);
+        let mut ready = pair.wait_for_standby(copies);
         if ready.is_err() && trial.allows_incomplete_resync {
-            ready = Ok(pair.wait_until_ready(SessionCounts::default(), &run.progress)?);
+            ready = Ok(pair.wait_for_standby(SessionCounts::default())?);
             run.step("the repaired router did not regain all sessions");
         }
         // A recovering router may take the active role late.

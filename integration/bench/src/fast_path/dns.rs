@@ -98,8 +98,7 @@ fn measure_router(
             "{path} dns server {SERVER}
              {path} node a device-interface lan network-interface lan dns-forwarder true\n"
         );
-        let running =
-            RunningRouter::start_tandem_node(&network, sandbox, (&CPU_CORE_IDS, 1), &more)?;
+        let running = RunningRouter::start_tandem_node(&network, sandbox, &CPU_CORE_IDS, &more)?;
         (running, None)
     };
     set_affinity(Pid::from_raw(0), &CPU_CORE_IDS)?;

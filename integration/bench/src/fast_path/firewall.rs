@@ -7,7 +7,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use lab::observe::ShowClient;
 use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::CLIENT;
@@ -60,7 +59,7 @@ impl Benchmark for FirewallArgs {
         let review = run.rounds(self.rounds, || {
             let mut opening =
                 SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?;
-            let baseline = opening.router.resident_memory_bytes()?;
+            let baseline = opening.router.node()?.memory_bytes()?;
             without.push(opening.measure_setup_rate(self.sessions, 1, clock)?);
             drop(opening);
             let mut opening = SessionSetupRig::start_with(
@@ -69,7 +68,8 @@ impl Benchmark for FirewallArgs {
             )?;
             let added = opening
                 .router
-                .resident_memory_bytes()?
+                .node()?
+                .memory_bytes()?
                 .saturating_sub(baseline);
             memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
             with.push(opening.measure_setup_rate(self.sessions, 1, clock)?);
@@ -120,16 +120,11 @@ fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result
         )?;
         writeln!(lines, "config authority firewall rule {number} action drop")?;
     }
-    let running =
-        RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), &lines)?;
-    let observer = ShowClient::new(
-        sandbox.program(),
-        &sandbox.directory().join("a/tandem.sock"),
-    );
+    let running = RunningRouter::start_tandem_node(network, sandbox, &[GENERATOR_CORE], &lines)?;
     let mut set = Value::Null;
     for _ in 0..120 {
         std::thread::sleep(Duration::from_millis(500));
-        let reply = observer.show("firewall").unwrap_or_default();
+        let reply = running.node()?.show("firewall").unwrap_or_default();
         set = reply.pointer("/sets/0").cloned().unwrap_or_default();
         if set.get("fetched").and_then(Value::as_u64) == Some(PREFIX_COUNT.into()) {
             // The node compiles the address set into its forwarding rules after the download.

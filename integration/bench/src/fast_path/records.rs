@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use lab::observe::ShowClient;
 use lab::sandbox::Sandbox;
+use lab::site::Instance;
 use lab::topology::SingleNodeNetwork;
 use serde_json::Value;
 
@@ -55,7 +55,7 @@ impl Benchmark for SessionRecordsArgs {
             };
             let rate = rig.measure_setup_rate(self.sessions, 1, clock)?;
             if is_exporting {
-                check_export(sandbox, self.sessions)?;
+                check_export(rig.router.node()?, self.sessions)?;
             }
             Ok(rate)
         })?;
@@ -77,18 +77,14 @@ fn start_exporting_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Resul
         pin_to_core(NODE_CORE)?;
         Ok(io::copy(&mut listener.accept()?.0, &mut io::sink())?)
     });
-    RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), COLLECTOR_CONFIG)
+    RunningRouter::start_tandem_node(network, sandbox, &[GENERATOR_CORE], COLLECTOR_CONFIG)
 }
 
 /// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.
-fn check_export(sandbox: &Sandbox, sessions: u32) -> Result<()> {
-    let observer = ShowClient::new(
-        sandbox.program(),
-        &sandbox.directory().join("a/tandem.sock"),
-    );
+fn check_export(node: &Instance, sessions: u32) -> Result<()> {
     let mut reply = Value::Null;
     for _ in 0..20 {
-        reply = observer.show("sessions records")?;
+        reply = node.show("sessions records")?;
         let count = |path: &str| {
             reply
                 .pointer(path)

@@ -16,15 +16,14 @@ use crate::peer::read_nf_conntrack_max;
 use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
-use lab::observe::ShowClient;
 use lab::pppoe::AccessConcentrator;
-use lab::process::{Process, resident_bytes};
 use lab::sandbox::Sandbox;
-use lab::topology::SingleNodeNetwork;
+use lab::site::{Instance, RouterSpec};
 use lab::topology::pair_witness::{
     LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix,
 };
 use lab::topology::pppoe::{provider_options, with_pppoe_uplink};
+use lab::topology::{Side, SingleNodeNetwork, single};
 
 /// The router under test and its CPU placement.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -135,8 +134,8 @@ impl From<XdpAttachMode> for RouterVariant {
 const CONNTRACK_RULE: &str = "type filter hook forward priority filter
         ct state invalid drop";
 
-/// A started router: the node's process and a client to query it, or `None` for Linux.
-pub(super) struct RunningRouter(pub(super) Option<(Process, ShowClient)>);
+/// A started router: a Tandem node, or `None` for Linux.
+pub(super) struct RunningRouter(pub(super) Option<Instance>);
 
 /// Conntrack entries reserved for connections other than the measured ones.
 const SPARE_CONNTRACK_ENTRIES: u32 = 1_000;
@@ -152,7 +151,12 @@ impl RunningRouter {
         sandbox: &Sandbox,
     ) -> anyhow::Result<Self> {
         let node = |cores: &[usize], processors| {
-            Self::start_tandem_node(network, sandbox, (cores, processors), "")
+            Self::start_router(
+                &native_xdp_router(sandbox, processors),
+                network,
+                sandbox,
+                cores,
+            )
         };
         let linux = |rules: &str| {
             configure_linux(&network.node, sandbox.directory(), rules)?;
@@ -161,16 +165,14 @@ impl RunningRouter {
         match router {
             RouterVariant::Tandem => node(&[NODE_CORE], 1),
             RouterVariant::Gateway(feature @ GatewayFeature::Pppoe) => {
-                Self::start_with_config(network, sandbox, (&[NODE_CORE], 1), |site| {
-                    with_pppoe_uplink(site) + &feature.config_lines()
-                })
+                let router = native_xdp_router(sandbox, 1)
+                    .edit_config(with_pppoe_uplink)
+                    .more_config(&feature.config_lines());
+                Self::start_router(&router, network, sandbox, &[NODE_CORE])
             }
-            RouterVariant::Gateway(feature) => Self::start_tandem_node(
-                network,
-                sandbox,
-                (&[NODE_CORE], 1),
-                &feature.config_lines(),
-            ),
+            RouterVariant::Gateway(feature) => {
+                Self::start_tandem_node(network, sandbox, &[NODE_CORE], &feature.config_lines())
+            }
             RouterVariant::TandemGenericXdp => {
                 network
                     .traffic_generator
@@ -204,57 +206,47 @@ impl RunningRouter {
         }
     }
 
-    /// Starts a Tandem node with the given cores and number of session processors, and `more` lines of configuration.
+    /// Starts a Tandem node on `cores`, with one session processor and `more` lines of configuration.
     pub(super) fn start_tandem_node(
         network: &SingleNodeNetwork,
         sandbox: &Sandbox,
-        placement: (&[usize], usize),
+        cores: &[usize],
         more: &str,
     ) -> anyhow::Result<Self> {
-        Self::start_with_config(network, sandbox, placement, |site| site.to_owned() + more)
+        Self::start_router(
+            &native_xdp_router(sandbox, 1).more_config(more),
+            network,
+            sandbox,
+            cores,
+        )
     }
 
-    fn start_with_config(
+    fn start_router(
+        router: &RouterSpec,
         network: &SingleNodeNetwork,
         sandbox: &Sandbox,
-        placement: (&[usize], usize),
-        edit: impl Fn(&str) -> String,
+        cores: &[usize],
     ) -> anyhow::Result<Self> {
-        let process = start_node(&network.node, sandbox, placement, ("raw", "untagged"), edit)?;
-        let socket = sandbox.directory().join("a/tandem.sock");
-        Ok(Self(Some((
-            process,
-            ShowClient::new(sandbox.program(), &socket),
-        ))))
+        let node = start_node(router, Side::A, &network.node, sandbox.directory(), cores)?;
+        Ok(Self(Some(node)))
     }
 
-    /// The node's memory use, in bytes.
-    pub(super) fn resident_memory_bytes(&self) -> anyhow::Result<u64> {
-        resident_bytes(
-            self.0
-                .as_ref()
-                .context("the Linux router has no process")?
-                .0
-                .id(),
-        )
+    pub(super) fn node(&self) -> anyhow::Result<&Instance> {
+        self.0.as_ref().context("the Linux router has no node")
     }
 
     /// Fails if the node's process has exited.
     pub(super) fn check_running(&mut self) -> anyhow::Result<()> {
-        if let Some((node, _)) = &mut self.0 {
-            let ended = node.try_wait()?;
-            ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
-        }
-        Ok(())
+        self.0.as_mut().map_or(Ok(()), Instance::check_running)
     }
 
     /// Pins the node's session processor to its own core, and all its other threads to the lab's core.
     pub(super) fn pin_session_processor(&self) -> anyhow::Result<()> {
-        let Some((node, _)) = &self.0 else {
+        let Some(node) = &self.0 else {
             return Ok(());
         };
         let mut has_processor = false;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", node.id()))? {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", node.process_id()?))? {
             let thread = thread?;
             // Skip a thread that has exited meanwhile.
             let Ok(name) = std::fs::read_to_string(thread.path().join("comm")) else {
@@ -281,11 +273,10 @@ impl RunningRouter {
         sent: RangeInclusive<u64>,
         sessions: u32,
     ) -> anyhow::Result<Option<u64>> {
-        let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS)
-        else {
+        let Some(node) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS) else {
             return Ok(None);
         };
-        let reply = observer.show("sessions --rows all")?;
+        let reply = node.show("sessions --rows all")?;
         let sessions = reply.get("sessions").and_then(Value::as_array);
         let sessions = sessions.context("the node lists no sessions")?;
         let packets = |session: &Value| session.pointer("/forward/volume/packets")?.as_u64();
@@ -295,6 +286,10 @@ impl RunningRouter {
             counted.abs_diff(counted.clamp(*sent.start(), *sent.end())),
         ))
     }
+}
+
+fn native_xdp_router(sandbox: &Sandbox, processors: usize) -> RouterSpec {
+    single::router(sandbox.program(), "raw", "untagged", processors)
 }
 
 /// Fails unless the kernel can track `sessions` connections.

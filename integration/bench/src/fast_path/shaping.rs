@@ -84,12 +84,7 @@ impl Benchmark for ShapingArgs {
         let [tandem, linux] = run.alternate(self.rounds, routers, |router| {
             let network = SingleNodeNetwork::build()?;
             let _router = if router == RouterVariant::Tandem {
-                RunningRouter::start_tandem_node(
-                    &network,
-                    run.sandbox,
-                    (&[NODE_CORE], 1),
-                    &settings,
-                )?
+                RunningRouter::start_tandem_node(&network, run.sandbox, &[NODE_CORE], &settings)?
             } else {
                 let linux = RunningRouter::start(router, &network, run.sandbox)?;
                 qdisc = shape_linux(&network.node, self.mbits, run.sandbox)?;

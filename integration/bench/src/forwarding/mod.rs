@@ -12,7 +12,7 @@ mod generator;
 pub(super) mod session;
 mod sink;
 
-use std::process::Command;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -28,10 +28,10 @@ use super::fast_path::TrafficProfile;
 use super::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
 use generator::Generator;
+use lab::cluster::Member;
 use lab::host::Host;
-use lab::process::Process;
-use lab::sandbox::Sandbox;
-use lab::topology::{SingleNodeNetwork, single};
+use lab::site::{Instance, RouterSpec};
+use lab::topology::{Side, SingleNodeNetwork, single};
 use sink::Sink;
 pub(super) use sink::open_sampling_socket;
 
@@ -228,60 +228,35 @@ fn run_slow_path_bench(args: &ForwardingArgs, port: IoBackend, run: &Run<'_>) ->
     let (session_count, clock) = (args.slow_path_sessions()?, run.clock);
     run.step("building the lab: generator, one node, sink");
     let network = SingleNodeNetwork::build()?;
-    let io_mode = (port.name(), "off");
-    let mut node = start_node(
-        &network.node,
-        run.sandbox,
-        (&[NODE_CORE], 1),
-        io_mode,
-        str::to_owned,
-    )?;
+    let router = single::router(run.sandbox.program(), port.name(), "off", 1);
+    let directory = run.sandbox.directory();
+    let mut node = start_node(&router, Side::A, &network.node, directory, &[NODE_CORE])?;
     run.step(&format!(
         "opening {session_count} UDP sessions through the NAT"
     ));
-    let sessions = session::establish_sessions(&network, session_count, clock, || {
-        let ended = node.try_wait()?;
-        ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
-        Ok(())
-    })?;
+    let sessions =
+        session::establish_sessions(&network, session_count, clock, || node.check_running())?;
     run.step(&format!("offering 64-byte frames for {} s", args.seconds));
     let result = measure_slow_path(&network, &sessions, args, clock)?;
     Ok(slow_path_report(args, port, result))
 }
 
-/// Starts a node on `cores` with `processors` session processors, and the configuration that `edit` makes of the
-/// default one. `port` and `fast_path` are values for `node.toml`.
+/// Starts the node `side` of `router` on `host`, confined to `cores`. The caller continues on the generator's core.
 pub(super) fn start_node(
+    router: &RouterSpec,
+    side: Side,
     host: &Host,
-    sandbox: &Sandbox,
-    (cores, processors): (&[usize], usize),
-    (port, fast_path): (&str, &str),
-    edit: impl Fn(&str) -> String,
-) -> Result<Process> {
-    let home = sandbox.directory().join("a");
-    if home.exists() {
-        // Remove the previous node's data: its stored configuration would override the file.
-        std::fs::remove_dir_all(&home)?;
-    }
-    std::fs::create_dir_all(&home)?;
-    for file in single::node_files(&home, port, fast_path, processors) {
-        let text = if file.name == "site.conf" {
-            edit(&file.text)
-        } else {
-            file.text
-        };
-        std::fs::write(home.join(file.name), text)?;
-    }
-    let mut command = Command::new(sandbox.program());
-    command
-        .arg("node")
-        .arg("--config")
-        .arg(home.join("node.toml"));
+    directory: &Path,
+    cores: &[usize],
+) -> Result<Instance> {
+    let mut node = router.install(Member::Node(side), host, directory)?;
+    // The stored configuration of an earlier node would override the file.
+    node.delete_data()?;
     // The process inherits the cores from this thread, and each of its threads from it.
     set_affinity(Pid::from_raw(0), cores)?;
-    let node = Process::start(host, "a", command, &home.join("log"));
+    let started = node.start();
     pin_to_core(GENERATOR_CORE)?;
-    Ok(node?)
+    started.map(|()| node)
 }
 
 /// Pins the calling thread, and the threads and processes that it starts later, to `core`.

@@ -85,6 +85,7 @@ pub(super) struct KeepalivedPair {
     /// The number of background sessions for which the routers must have capacity.
     background_sessions: u32,
     clock: Clock,
+    progress: Progress,
     processes: Vec<(Side, Process)>,
     /// The time from which the most recently started router can take over.
     takeover_ready_at: Instant,
@@ -106,6 +107,7 @@ impl KeepalivedPair {
             advertisement_ms,
             background_sessions,
             clock: run.clock,
+            progress: run.progress.clone(),
             processes: Vec::new(),
             takeover_ready_at: Instant::START,
         };
@@ -253,11 +255,7 @@ impl RouterPair for KeepalivedPair {
         &self.network
     }
 
-    fn wait_until_ready(
-        &mut self,
-        wanted: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side> {
+    fn wait_for_standby(&mut self, wanted: SessionCounts) -> anyhow::Result<Side> {
         let time_limit = wanted.extend_timeout_for_replication(READY_TIMEOUT);
         let deadline = self.clock.now() + time_limit;
         loop {
@@ -281,7 +279,7 @@ impl RouterPair for KeepalivedPair {
                 copied.total(),
                 wanted.total()
             );
-            progress.set_spinner_message(&text);
+            self.progress.set_spinner_message(&text);
             if self.clock.now() >= deadline {
                 let logs = self.processes.iter().map(|(side, process)| {
                     let last = process.log_tail(6);

@@ -13,14 +13,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use nix::unistd::Pid;
 
-use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core, set_affinity};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity, start_node};
 use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::DirectLink;
-use lab::observe::ShowClient;
-use lab::process::Process;
 use lab::sandbox::Sandbox;
-use lab::topology::dual_router;
+use lab::site::{Instance, RouterSpec};
+use lab::topology::Side;
 use lab::topology::pair_witness::{
     CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, ip_prefix, ipv4_default_route_prefix,
 };
@@ -46,7 +45,7 @@ pub(super) struct RouterChain {
 
 /// The branch or the hub router.
 pub(super) struct ChainRouter {
-    process: Option<Process>,
+    node: Option<Instance>,
     pub(super) host: Host,
     name: &'static str,
     /// The host part of the router's addresses on the links between the routers.
@@ -64,12 +63,12 @@ impl RouterChain {
             let host = Host::new(name)?;
             host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
             anyhow::Ok(ChainRouter {
-                process: None,
+                node: None,
                 host,
                 name,
                 host_number,
                 edge_interface,
-                directory: sandbox.directory().join(name),
+                directory: sandbox.directory().to_owned(),
                 program: sandbox.program().to_owned(),
             })
         };
@@ -155,29 +154,29 @@ impl RouterChain {
 impl ChainRouter {
     /// Starts the router's node with an empty data directory.
     pub(super) fn start(&mut self, peers: Option<SvrOptions>) -> Result<()> {
-        if self.directory.exists() {
-            std::fs::remove_dir_all(&self.directory)?;
-        }
-        std::fs::create_dir_all(&self.directory)?;
-        let file = dual_router::single_node_toml(self.name, self.name, &self.directory);
-        let bootstrap = self.directory.join(file.name);
-        std::fs::write(
-            &bootstrap,
-            format!("fast-path = \"untagged\"\n{}", file.text),
-        )?;
-        std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
-        let mut command = Command::new(&self.program);
-        command.args(["node", "--config"]).arg(bootstrap);
-        set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
-        let process = Process::start(&self.host, self.name, command, &self.directory.join("log"));
-        pin_to_core(GENERATOR_CORE)?;
-        self.process = Some(process?);
+        let router = RouterSpec::new(&self.program)
+            .named(self.name, self.name)
+            .standalone(self.name)
+            .fast_path("untagged")
+            .config(&self.configuration(peers));
+        let cores = [GENERATOR_CORE, NODE_CORE];
+        self.node = Some(start_node(
+            &router,
+            Side::A,
+            &self.host,
+            &self.directory,
+            &cores,
+        )?);
         Ok(())
     }
 
     /// Kills the router's node, if it is running.
     pub(super) fn kill(&mut self) -> Result<()> {
-        self.process.take().map_or(Ok(()), |mut it| Ok(it.kill()?))
+        self.node.as_mut().map_or(Ok(()), Instance::kill_if_started)
+    }
+
+    pub(super) fn node(&self) -> Result<&Instance> {
+        self.node.as_ref().context("the router was not started")
     }
 
     /// Moves all threads of the node off the forwarding core.
@@ -215,20 +214,15 @@ impl ChainRouter {
         Ok((next()?, next()?))
     }
 
-    /// A client that queries the router's node.
-    pub(super) fn observer(&self) -> ShowClient {
-        ShowClient::new(&self.program, &self.directory.join("tandem.sock"))
-    }
-
     /// Reads one of the node's metrics with `show stats`.
     pub(super) fn metric(&self, family: &str, metric: &str) -> Result<f64> {
-        let value = self.observer().metric(family, metric)?;
+        let value = self.node()?.show_client().metric(family, metric)?;
         value.with_context(|| format!("{} has no metric {metric}", self.name))
     }
 
     /// The number of packets that the router has forwarded in the session to [`UDP_PORT_PREFERRING_SECOND_PATH`].
     pub(super) fn second_path_packets(&self) -> Result<u64> {
-        let reply = self.observer().show("sessions --service bystander")?;
+        let reply = self.node()?.show("sessions --service bystander")?;
         let packets = reply.pointer("/sessions/0/forward/volume/packets");
         packets
             .and_then(serde_json::Value::as_u64)
@@ -236,11 +230,7 @@ impl ChainRouter {
     }
 
     fn thread_ids_and_names(&self) -> Result<Vec<(i32, String)>> {
-        let id = self
-            .process
-            .as_ref()
-            .context("the router is not running")?
-            .id();
+        let id = self.node()?.process_id()?;
         let thread = |entry: std::fs::DirEntry| {
             let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
             Some((entry.file_name().to_str()?.parse().ok()?, name))
@@ -252,7 +242,6 @@ impl ChainRouter {
     }
 
     fn run_ip_command(&self, line: &str) -> Result<()> {
-        std::fs::create_dir_all(&self.directory)?;
         let words: Vec<_> = line.split(' ').collect();
         run_to_completion(
             &self.host,

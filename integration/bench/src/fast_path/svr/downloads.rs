@@ -38,7 +38,7 @@ impl BenchContext<'_> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(options))?;
         self.wait_until("a path", || {
-            Ok(path_status(&chain.branch.observer())? == "up")
+            Ok(path_status(&chain.branch.node()?.show_client())? == "up")
         })?;
         self.shape_to_100_mbit(&chain.sink, "wan0")?;
         let all =
@@ -46,7 +46,7 @@ impl BenchContext<'_> {
         let lost = self.clock.now();
         chain.hub.kill()?;
         chain.hub.start(Some(options))?;
-        let hub = chain.hub.observer();
+        let hub = chain.hub.node()?.show_client();
         self.measure_recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 

@@ -293,7 +293,10 @@ impl BenchContext<'_> {
 
     /// Sends more packets in the opened sessions until one pass over all of them adds no SVR metadata.
     fn finish_svr_handshakes(&self, loaded: &mut ChainWithGenerator, sessions: u32) -> Result<()> {
-        let (frame_source, branch) = (&mut loaded.frame_source, loaded.chain.branch.observer());
+        let (frame_source, branch) = (
+            &mut loaded.frame_source,
+            loaded.chain.branch.node()?.show_client(),
+        );
         std::thread::sleep(ONE_WAY_FLOW_METADATA_ACK_DELAY);
         frame_source.send_paced(sessions * 2, SLOW_PATH_PPS, self.clock)?;
         self.wait_until("sessions without metadata", || {

@@ -214,7 +214,8 @@ impl BenchContext<'_> {
                 if queued.is_none() {
                     queued = chain
                         .branch
-                        .observer()
+                        .node()?
+                        .show_client()
                         .session_metric("modify-queue-depth")?;
                 }
             }
