@@ -255,7 +255,6 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "node/src/session_records/send_buffer.rs",
         "vrrp/src/socket.rs",
         "integration/lab/src/sys.rs",
-        "integration/lab/src/sys/packet_ring.rs",
     ];
     let root = workspace_root();
     let mut wrong = Vec::new();

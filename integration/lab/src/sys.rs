@@ -6,8 +6,6 @@
     reason = "hooks between fork and exec, interface requests and packet sockets have no safe wrapper"
 )]
 
-mod packet_ring;
-
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -18,8 +16,6 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{self, SigHandler, SigSet, Signal};
 use nix::unistd::Pid;
 use socket2::{Domain, Socket, Type};
-
-pub use packet_ring::PacketRing;
 
 /// Makes `command` start in the network namespace that the descriptor `namespace` refers to.
 pub(crate) fn start_in_namespace(command: &mut Command, namespace: OwnedFd) {
@@ -57,15 +53,6 @@ pub fn set_realtime_priority() {
     if refused != 0 {
         tracing::debug!(error = %io::Error::last_os_error(), "no real-time priority for a probe");
     }
-}
-
-/// Gives the calling thread the `SCHED_IDLE` policy, so that it runs only on an otherwise idle core.
-pub fn set_idle_priority() -> io::Result<()> {
-    let parameters = libc::sched_param { sched_priority: 0 };
-    // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
-    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
-    nix::errno::Errno::result(result)?;
-    Ok(())
 }
 
 /// Calls `start` with the caller pinned to its last allowed core, so that all threads spawned by `start` inherit that

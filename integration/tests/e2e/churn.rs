@@ -62,7 +62,8 @@ fn expired_sessions_leave_nothing_behind(sandbox: &Sandbox) -> Result<()> {
         let (report, failures) = tcp.stop()?;
         ensure!(
             report.alive == u64::from(TCP_CONNECTIONS_PER_CYCLE) && report.corrupt == 0,
-            "connections died: {report:?} {failures:?}"
+            "connections died: {report:?} {failures:?}{}",
+            pair.node(pair.active).describe(&["drops", "alarms"])
         );
         for (member, samples) in &mut memory {
             samples.push(resident_bytes(pair.process_id(*member)?)?);

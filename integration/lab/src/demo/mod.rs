@@ -9,7 +9,6 @@ mod keep;
 pub mod observe;
 mod report;
 mod round;
-pub mod testbed;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,11 +1,8 @@
 //! Dual-router topology: two single-node routers that share only VRRP on both networks. There is no HA link,
 //! witness or session replication, so NAT is off and the server has a return route.
 
-use std::path::Path;
-
 use super::Side;
 use super::pair_witness::{CLIENT, WAN_ADDRESS, ip_prefix};
-use crate::cluster::{Member, MemberFile};
 use crate::site::{HostSpec, RouterSpec, SiteSpec};
 
 /// Makes `base` the router `edge-a` or `edge-b`, whose only node is on `side`.
@@ -28,15 +25,4 @@ pub fn router(base: RouterSpec, side: Side, enforcement: &str) -> RouterSpec {
 pub fn site(base: &RouterSpec, enforcement: &str) -> SiteSpec {
     SiteSpec::dual_router(|side| router(base.clone(), side, enforcement))
         .host(HostSpec::new("server").route(ip_prefix(CLIENT, 24), WAN_ADDRESS))
-}
-
-/// `node.toml` of a `router` whose only node has this `name`.
-pub fn single_node_toml(router: &str, name: &str, home: &Path) -> MemberFile {
-    let router = RouterSpec::new("tandem")
-        .named(name, router)
-        .standalone(name);
-    MemberFile {
-        name: "node.toml",
-        text: router.node_toml(Member::Node(Side::A), home),
-    }
 }

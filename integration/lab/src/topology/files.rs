@@ -3,15 +3,13 @@
 //! The files use the production formats and are loaded by the normal code path.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::path::Path;
 use std::time::Duration;
 
 use super::pair_witness::{
     CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6,
 };
 use super::{RedundancyGroupLayout, Side};
-use crate::cluster::{Member, MemberFile};
-use crate::site::RouterSpec;
+use crate::cluster::Member;
 
 /// Options that vary between lab setups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -108,25 +106,6 @@ impl Default for SiteOptions {
             group_layout: RedundancyGroupLayout::SingleGroup,
         }
     }
-}
-
-/// Generates the `node.toml` of `member`, whose directory is `home`, and for a node also its `site.conf`.
-pub fn member_files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFile> {
-    files_of(&RouterSpec::new("tandem").options(options), member, home)
-}
-
-pub(super) fn files_of(router: &RouterSpec, member: Member, home: &Path) -> Vec<MemberFile> {
-    let mut files = vec![MemberFile {
-        name: "node.toml",
-        text: router.node_toml(member, home),
-    }];
-    if let Member::Node(_) = member {
-        files.extend(router.config_text().map(|text| MemberFile {
-            name: "site.conf",
-            text,
-        }));
-    }
-    files
 }
 
 /// The configuration of a `router` that has the nodes on these `sides`.

@@ -8,9 +8,7 @@
 
 use std::path::Path;
 
-use super::Side;
 use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, ip_prefix};
-use crate::cluster::{Member, MemberFile};
 use crate::host::{Host, HostError};
 use crate::site::{HostSpec, RouterSpec};
 
@@ -57,15 +55,6 @@ pub fn router(program: &Path, port: &str, fast_path: &str, processors: usize) ->
         .node_keys(&format!("port = \"{port}\""))
         .fast_path(fast_path)
         .config(&SITE_CONFIG.replace("session-processor-count  1", &count))
-}
-
-/// The files of [`router`], whose directory is `home`.
-pub fn node_files(home: &Path, port: &str, fast_path: &str, processors: usize) -> Vec<MemberFile> {
-    super::files::files_of(
-        &router(home, port, fast_path, processors),
-        Member::Node(Side::A),
-        home,
-    )
 }
 
 const SITE_CONFIG: &str = "\
@@ -147,6 +136,8 @@ exit
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::Member;
+    use crate::topology::Side;
 
     #[test]
     fn generated_single_node_files_pass_validation() {

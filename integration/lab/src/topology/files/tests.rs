@@ -1,16 +1,7 @@
-use super::*;
+use std::path::Path;
 
-#[test]
-fn both_nodes_get_the_same_site_conf_and_the_witness_gets_none() {
-    let files = |member| member_files(member, Path::new("/run/lab"), SiteOptions::default());
-    let site = |side| {
-        files(Member::Node(side))
-            .into_iter()
-            .find(|file| file.name == "site.conf")
-    };
-    assert_eq!(site(Side::A), site(Side::B));
-    assert_eq!(files(Member::Witness).len(), 1);
-}
+use super::*;
+use crate::site::RouterSpec;
 
 #[test]
 fn each_node_has_its_own_utility_addresses() {
@@ -39,21 +30,12 @@ fn generated_pair_files_pass_validation() {
             tracks_server_reachability: true,
             ..SiteOptions::default()
         };
+        let router = RouterSpec::new("tandem").options(options);
         for member in quorum_mode.members() {
-            for file in member_files(*member, Path::new("/run/lab"), options) {
-                assert_valid(&file, *member);
-            }
+            let read = config::bootstrap::read(&router.node_toml(*member, Path::new("/run/lab")));
+            assert!(read.is_ok(), "{}: {read:#?}", member.name());
         }
+        let site = config::parse(&router.config_text().unwrap()).and_then(|it| it.validate());
+        assert!(site.is_ok(), "{site:#?}");
     }
-}
-
-fn assert_valid(file: &MemberFile, member: Member) {
-    let problems = match file.name {
-        "node.toml" => config::bootstrap::read(&file.text).map(drop),
-        _ => config::parse(&file.text)
-            .and_then(|site| site.validate())
-            .map(drop),
-    };
-    let (name, member) = (file.name, member.name());
-    assert!(problems.is_ok(), "{name} of {member}: {problems:#?}");
 }
