@@ -139,8 +139,8 @@ fn count_kernel_flows(process: u32) -> Result<usize> {
         if let Some(id) = text.lines().find_map(|line| line.strip_prefix("map_id:")) {
             let id = id.trim().parse()?;
             count += match MapInfo::from_id(id)?.name_as_str() {
-                Some("flows4") => count_entries::<[u8; 16], [u8; 48]>(id)?,
-                Some("flows6") => count_entries::<[u8; 40], [u8; 72]>(id)?,
+                Some("flows4") => count_entries::<[u8; 20], [u8; 48]>(id)?,
+                Some("flows6") => count_entries::<[u8; 44], [u8; 72]>(id)?,
                 Some(_) | None => 0,
             };
         }
