@@ -1,11 +1,15 @@
 //! SNMP, polled with Net-SNMP's tools.
 
+use std::fmt::Display;
+use std::process::Command;
+
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{string_field, u64_field};
 use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
+use lab::site::authority_config;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER};
 use nix::sys::signal::{Signal, kill};
