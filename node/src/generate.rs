@@ -9,6 +9,9 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
+#[cfg(all(test, feature = "lab"))]
+mod manual;
+
 const COMPLETION_FILES: [(Shell, &str); 3] = [
     (Shell::Bash, "bash-completion/completions/tandem"),
     (Shell::Fish, "fish/vendor_completions.d/tandem.fish"),

@@ -207,6 +207,18 @@ pub struct DropsArgs {
 #[command(
     after_help = "A file that ends in .toml is read as a node.toml, any other file as a configuration.
 
+For a node.toml, the command also checks the certificates, keys and configuration that the file names; router and node
+names must match. Anything that would prevent a start is an error, and an unreadable file is a warning.
+
+For a configuration, it also reviews the policy of every router, as a commit does: a broken assertion is an error.
+
+Each problem has a number, a severity, a position, the setting's path and value, a reason and the next step. The command
+prints up to 100 problems, counts the rest, and cuts values and paths at 80 characters. It ignores a byte order mark,
+and refuses a node.toml over 64 KiB or a configuration over 4 MiB, the cluster's limit.
+
+The JSON has `file`, `valid`, the counts `errors`, `warnings` and `unlisted`, and the list `problems`. Each problem has
+`severity`, `line`, `column`, `path`, `value`, `reason` and `next_step`. `--against` adds the list `access`.
+
 Exit status:
   0 valid, possibly with warnings   1 not valid, or not readable   2 usage
 

@@ -62,7 +62,7 @@ pub use regular_file::{configuration_text, read_regular_file};
 pub use render::format_date;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
-pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, add_option_dashes, run_shell};
+pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, add_option_dashes, run_shell, shell_commands};
 pub use show::{CliOutput, CommandResult, ShowCommand, run_show, show};
 pub use top::{TopArgs, render_one_top_screen, run_top};
 pub use tunnel::{AddUserArgs, TunnelCommand, UserArgs, run_tunnel};

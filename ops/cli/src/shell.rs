@@ -18,6 +18,7 @@ mod terminal;
 
 pub(crate) use secret::read_hidden_line as ask_password;
 
+pub use command::shell_commands;
 pub use parse::add_option_dashes;
 
 use std::io::{self, IsTerminal as _};

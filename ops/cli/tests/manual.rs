@@ -1,57 +1,8 @@
-//! Checks that the manual documents every command, option and table column.
+//! Checks that the command reference, which `node` generates from the help, documents every table column.
 
 #![expect(clippy::unwrap_used, reason = "a missing file should fail the test")]
 
 use std::path::Path;
-
-use clap::{CommandFactory, Parser};
-use cli::{RequestCommand, ShowCommand};
-
-#[derive(Parser)]
-struct ShowCommandLine {
-    #[command(subcommand)]
-    _show: ShowCommand,
-}
-
-#[derive(Parser)]
-struct RequestCommandLine {
-    #[command(subcommand)]
-    _request: RequestCommand,
-}
-
-#[test]
-fn manual_documents_every_request_command_and_its_options() {
-    let manual = read_manual();
-    let line = RequestCommandLine::command();
-    let requests = line.get_subcommands().flat_map(|group| {
-        group
-            .get_subcommands()
-            .map(move |request| (group.get_name().to_owned(), request))
-    });
-    for (group, request) in requests {
-        let section = format!("\n## `tandem request {group} {}`\n", request.get_name());
-        assert!(
-            manual.contains(&section),
-            "docs/operate/commands.md lacks{section}"
-        );
-        for option in request.get_arguments().filter_map(clap::Arg::get_long) {
-            let option = format!("`--{option}");
-            assert!(manual.contains(&option), "the manual lacks {option}");
-        }
-    }
-}
-
-#[test]
-fn manual_has_a_section_for_every_show_command() {
-    let manual = read_manual();
-    for command in ShowCommandLine::command().get_subcommands() {
-        let section = format!("\n## `tandem show {}`\n", command.get_name());
-        assert!(
-            manual.contains(&section),
-            "docs/operate/commands.md lacks{section}"
-        );
-    }
-}
 
 #[test]
 fn manual_documents_every_table_column() {
@@ -60,10 +11,10 @@ fn manual_documents_every_table_column() {
     for page in std::fs::read_dir(crate_dir().join("tests/pages")).unwrap() {
         let path = page.unwrap().path();
         for title in column_titles(&std::fs::read_to_string(&path).unwrap()) {
-            let line = format!("\n| {title} | ");
+            let line = format!("\n  - {title}: ");
             assert!(
                 manual.contains(&line),
-                "docs/operate/commands.md lacks '{title}' of {path:?}"
+                "docs/operate/commands.md lacks '{title}' of {path:?}: add it to the command's help"
             );
             columns += 1;
         }
@@ -72,20 +23,6 @@ fn manual_documents_every_table_column() {
         columns > 50,
         "only {columns} columns were found: has the look of pages changed?"
     );
-}
-
-#[test]
-fn manual_documents_every_show_option() {
-    let manual = read_manual();
-    for command in ShowCommandLine::command().get_subcommands() {
-        for option in command.get_arguments().filter_map(clap::Arg::get_long) {
-            let option = format!("`--{option}");
-            assert!(
-                manual.contains(&option),
-                "docs/operate/commands.md lacks {option}"
-            );
-        }
-    }
 }
 
 /// Extracts the column headings from `page`: the text between two separator lines, split at runs of two or more spaces.

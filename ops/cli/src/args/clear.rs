@@ -20,7 +20,11 @@ pub enum ClearCommand {
         after_help = "Examples:\n  tandem clear arp\n  tandem clear arp --ip 203.0.113.10"
     )]
     Arp(ClearArpArgs),
-    /// Reset BGP sessions. Both sides may withdraw their routes until a session is back.
+    /// Reset BGP sessions. Both sides may withdraw their routes until a session is back
+    ///
+    /// This includes sessions that `maximum-prefixes` has closed. The command needs the `provisioning` capability,
+    /// and is refused on a node that does not run the routing stack.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Examples:\n  tandem clear bgp 203.0.113.10\n  tandem clear bgp all --soft"
     )]
@@ -30,7 +34,14 @@ pub enum ClearCommand {
         after_help = "Examples:\n  tandem clear dhcp-lease 192.0.2.100\n  tandem clear dhcp-lease all --interface guest"
     )]
     DhcpLease(ClearLeaseArgs),
-    /// Forget withdrawn routes of tunnels on both nodes. Their traffic may then leave unencrypted.
+    /// Forget withdrawn routes of tunnels on both nodes. Their traffic may then leave unencrypted
+    ///
+    /// The command needs the `provisioning` capability; see tunnels.md.
+    ///
+    /// Columns:
+    ///   - Prefix: The route that was forgotten.
+    ///   - Tunnel: The tunnel through which it was announced.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Examples:\n  tandem clear tunnel-routes 198.18.5.0/24\n  tandem clear tunnel-routes all"
     )]

@@ -10,12 +10,21 @@ use super::RequestOptions;
 /// Change the configuration of a running cluster.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ConfigureCommand {
-    /// Commit a file as the running configuration of the cluster.
+    /// Commit a file as the running configuration of the cluster
     ///
-    /// The file is validated locally first, as by `tandem validate`, and is not sent if it has errors. The
-    /// commit succeeds only if the base revision is still the latest. It applies to both nodes and persists
-    /// across restarts: the `configuration` file in node.toml is used only by a cluster that has no
-    /// configuration yet.
+    /// The file is validated locally first, as by `tandem validate`, and is not sent if it has errors. The commit
+    /// succeeds only if the base revision is still the latest. It applies to both nodes and persists across
+    /// restarts: the `configuration` file in node.toml is used only by a cluster that has no configuration yet.
+    ///
+    /// The node validates the file again, and so does the other node. A file with the settings and comments of the
+    /// running configuration makes no revision. Before it reports an unknown outcome, the command repeats its
+    /// request.
+    ///
+    /// The reply lists the changes, who gains and who loses access, the impact and any warnings. It says if a
+    /// change requires a restart, as adding, removing, renaming or reordering redundancy groups does. A broken
+    /// assertion (see firewall.md) refuses a commit or a manual rollback, but not the automatic rollback of
+    /// `--confirmed`.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Exit status:
   0 committed, or identical to the running configuration
   1 nothing was changed: not valid, not readable, frozen, or no leader with a quorum
@@ -42,7 +51,10 @@ Examples:
         #[command(flatten)]
         options: RequestOptions,
     },
-    /// Roll back to an earlier configuration.
+    /// Roll back to an earlier configuration
+    ///
+    /// The rollback is a commit of its own, and revives no credential (see shell.md).
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem configure rollback              restore the previous configuration
   tandem configure rollback 3 --dry-run  preview a rollback of three commits")]
@@ -54,7 +66,11 @@ Examples:
         #[command(flatten)]
         how: CommitOptions,
     },
-    /// Show the differences between two revisions.
+    /// Show the differences between two revisions
+    ///
+    /// Their access difference follows as comments. For that difference, NEW must be the latest revision, or within
+    /// 1,000 changes of OLD.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem configure compare         changes in the last commit
   tandem configure compare 4       changes since revision 4

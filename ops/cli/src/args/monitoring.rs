@@ -56,7 +56,21 @@ pub struct EventsArgs {
 /// Subcommands of `tandem show metrics`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MetricsView {
-    /// Show retention tiers per node, with resolution and disk usage.
+    /// Show retention tiers per node, with resolution and disk usage
+    ///
+    /// The tables show the history that this node stores for each node, and which metrics are kept beyond the short
+    /// tier.
+    ///
+    /// Columns:
+    ///   - Tier: `short`, `intermediate` or `long`.
+    ///   - Enabled: Whether it is kept.
+    ///   - Duration: Retention period.
+    ///   - Series: Series in the newest point.
+    ///   - Disk: Current disk usage.
+    ///   - Oldest: Time of the oldest point.
+    ///   - Profile: The `metrics-profile` that names the metric.
+    ///   - Retention: The coarsest tier that has it.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show metrics retention")]
     Retention(ShowOptions),
 }
@@ -89,7 +103,10 @@ pub enum AlarmsRequest {
 /// Subcommands of `tandem request stats`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum StatsRequest {
-    /// Reset the counters in your own `show stats`. Other users and the history are unaffected.
+    /// Reset the counters in your own `show stats`. Other users and the history are unaffected
+    ///
+    /// The reset applies to this node, and lasts until it restarts.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Examples:\n  tandem request stats clear\n  tandem request stats clear --node b"
     )]

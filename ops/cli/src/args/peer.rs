@@ -14,11 +14,21 @@ use super::CommitOptions;
 
 /// Connect sites through a hub.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = "\
+Each command makes one commit, and has the options and exit status of `tandem configure commit`. If there is nothing to
+change, it commits nothing and succeeds, except that removing an unknown peer fails. `--json` prints the commit's reply,
+whose `outcome` may also be `unchanged`, with the peer's `name` and a list of `notes`.
+
+In the shell, these commands leave the candidate as it is, and a line with a token is not kept in the history.")]
 pub enum PeerCommand {
-    /// On the hub: admit a branch, and print the token with which it joins.
+    /// On the hub: admit a branch, and print the token with which it joins
     ///
-    /// Standard output has only the token. The first token for a branch contains the branch's private key, which the
-    /// hub does not keep. Repeating the command updates the branch's settings, and prints a token without a secret.
+    /// Standard output has only the token. The first token for a branch contains the branch's private key, which
+    /// the hub does not keep. Repeating the command updates the branch's settings, and prints a token without a
+    /// secret.
+    ///
+    /// A dry run prints no token. `--json` adds `token` and the branch's `public_key` to the reply.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem peer invite north --prefix 198.19.1.0/24
   tandem peer invite south --prefix 198.19.2.0/24 2001:db8:2::/48 --tenant staff

@@ -46,30 +46,73 @@ pub enum RequestCommand {
 /// Subcommands of `tandem request ha`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum HaRequest {
-    /// Transfer the active role to the peer.
+    /// Transfer the active role to the peer
     ///
-    /// This node keeps forwarding until the peer has taken over, so no packets are lost. Refused if this node
-    /// is not active or the peer is not fully ready.
+    /// Run it on the active node, which keeps forwarding until the peer has taken over. Sessions opened in the last
+    /// few milliseconds may need a retransmission. If the peer does not take over, this node becomes active again.
+    /// A node that receives SIGTERM switches over in the same way before it exits. With several redundancy groups,
+    /// all that are active on this node move in turn.
+    ///
+    /// Without `--force`, the request fails with status 5 if the peer lacks sessions or runs another configuration,
+    /// if there is no quorum, or if `preempt` would immediately move the role back. With it, the role moves even if
+    /// the peer lacks a link that this node has.
+    ///
+    /// `--dry-run` reports whether the peer can take over, and with how many sessions. It exits with 5 if `--force`
+    /// would be needed, and 1 if this node is not active.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem request ha switchover --dry-run    check that the peer is ready
   tandem request ha switchover              move all groups active on this node
   tandem request ha switchover --group west move one redundancy group
   tandem request ha switchover --json | jq .taken_after_us")]
     Switchover(SwitchoverArgs),
-    /// Put this node into maintenance mode.
+    /// Put this node into maintenance mode
     ///
-    /// An active node switches over first. During maintenance it becomes active only if the peer fails or
-    /// loses a link that this node still has. The pair's alarms are held until maintenance ends or expires.
+    /// An active node switches over first. During maintenance it becomes active only if the peer fails or loses a
+    /// link that this node still has. The pair's alarms are held until maintenance ends or expires.
+    ///
+    /// The mode persists across restarts, and lasts at most seven days. Repeating the command restarts the timer.
+    /// `show ha` names the node, user and duration, and the verdict is `maintenance` unless there is no quorum or
+    /// both nodes are active. Afterwards the `revert` policy decides whether the role moves back.
+    ///
+    /// Without `--force`, the request fails with status 5 if the peer might lose traffic, cannot take over or is
+    /// itself in maintenance. With it, a node whose peer is down or lacks a link stays active until it is stopped,
+    /// and the reply says so.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem request ha maintenance                        for an hour
   tandem request ha maintenance --for 3h --why 'new fan'
   tandem request ha maintenance --end                  leave maintenance mode")]
     Maintenance(MaintenanceArgs),
-    /// Test failover: make the peer active for ten seconds and report the result.
+    /// Test failover: make the peer active for ten seconds and report the result
     ///
-    /// Forwarding continues throughout. If loss on the peer exceeds the limit, this node takes the active
-    /// role back immediately. Refused if this node is not active or the peer is not fully ready. 'tandem show
-    /// ha history' lists past results.
+    /// The role then returns, and the report has both times. Forwarding continues, and the preconditions are those
+    /// of a switchover. Run a drill after each network change. With `drill-interval DAYS` in the
+    /// `redundancy-group`, `show ha` asks for one when the standby has not been active for that long.
+    ///
+    /// If the peer fails or loses a link during the drill, this node takes over and the drill fails (status 1). If
+    /// this node fails, the peer stays active. Interrupting the command does not stop the drill. `show ha history`
+    /// records both role changes and the report.
+    ///
+    /// This node first measures each interface's receive rate for half a second. If the peer's rate is more than
+    /// `--loss-limit PERCENT` (default 50) lower for half a second, the drill is aborted, which takes about a
+    /// second in total. If traffic then returns within five seconds, the drill has "failed", and the `drill` check
+    /// fails until another drill passes. Otherwise the traffic probably ended, and the drill is "inconclusive".
+    ///
+    /// Interfaces with fewer than 50 packets per second are ignored, and a limit of 100 disables the check; the
+    /// report says when loss was not measured. The drill is also aborted if the peer's advertisements are missing
+    /// on any interface for two seconds, or if the peer stays active too long.
+    ///
+    /// Kinds of simulated failure:
+    ///   - `--kind node`: this node stops sending heartbeats, advertisements and announcements, but forwards until
+    ///     the peer takes over. The reported outage is that of a hung process, which takes slightly longer to
+    ///     detect than an exit. If the peer does not take over, the drill fails and this node stays active. Refused
+    ///     with advertisement intervals above one second; a takeover by a third-party router ends it. Raft keeps
+    ///     running, so quorum loss is not tested.
+    ///   - `--kind link`: this node stops advertising on one interface (`--interface NAME`, by default the group's
+    ///     first) and reports its link as down. The carrier stays up and no packets are lost; the NIC's own link
+    ///     detection is not tested.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem request ha drill                              test a switchover
   tandem request ha drill --kind node                  simulate a node failure
@@ -81,17 +124,27 @@ pub enum HaRequest {
 /// Subcommands of `tandem request cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterRequest {
-    /// Force a quorum on this node without the peer.
+    /// Force a quorum on this node without the peer
     ///
-    /// Starts a new generation of the control group with this node as its only member. When the peer returns,
-    /// it detects the higher generation, saves its divergent configurations as candidates and rejoins.
-    /// Refused while the peer is reachable on any link.
+    /// Starts a new generation of the control group from this node's state, with this node as its only member. When
+    /// the peer returns, it detects the higher generation, saves its divergent configurations as candidates and
+    /// rejoins. `tandem show cluster` records the user and time.
+    ///
+    /// The command returns once the node accepts commits; see the procedure (see recovery.md). It is refused while
+    /// there is a quorum, or if the disk lacks space for the new generation. It requires `--force` (otherwise
+    /// status 5) if the peer is reachable over an HA link, a shared interface or Raft, or if the witness is also
+    /// unreachable: peer and witness may then still have a quorum, and their commits would become candidates.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem request cluster force-quorum
   tandem request cluster force-quorum --force    even if the peer is reachable")]
     #[command(name = "force-quorum", visible_alias = "survive")]
     ForceQuorum(ForceQuorumArgs),
-    /// Unfreeze the cluster by confirming that the peer is down.
+    /// Unfreeze the cluster by confirming that the peer is down
+    ///
+    /// It acts like `force-quorum`, and is recorded with the reason `thaw`. It is refused if the witness is also
+    /// unreachable.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Refused if this node is not frozen, or while the peer is reachable on any link.
 
@@ -100,7 +153,10 @@ Examples:
     )]
     #[command(name = "unfreeze", visible_alias = "thaw")]
     Unfreeze(RequestOptions),
-    /// Delete candidate configurations listed by `tandem show cluster`.
+    /// Delete candidate configurations listed by `tandem show cluster`
+    ///
+    /// The deletion is permanent.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:
   tandem show config --candidate b-r7 > lost.conf    save a copy first
   tandem request cluster drop-candidate b-r7

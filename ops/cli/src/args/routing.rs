@@ -44,7 +44,11 @@ impl FibArgs {
 /// Subcommands of `tandem show ip`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum IpView {
-    /// Show the forwarding table and the service-routes, for IPv4 and IPv6.
+    /// Show the forwarding table and the service-routes, for IPv4 and IPv6
+    ///
+    /// The FIB is printed as by `show fib`, and then the service paths that bypass it as by `show service-path`.
+    /// The JSON has only the FIB.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Examples:\n  tandem show ip route\n  tandem show ip route 198.51.100.7"
     )]
@@ -86,7 +90,30 @@ pub enum RibPart {
 /// Subcommands of `tandem show bgp`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BgpView {
-    /// Show BGP neighbors: state, prefix counts and graceful restart.
+    /// Show BGP neighbors: state, prefix counts and graceful restart
+    ///
+    /// Run it on the node that runs the routing stack. With `--json` it prints the same object as
+    /// `show ospf neighbors` and `show routing convergence`.
+    ///
+    /// Columns:
+    ///   - Neighbor: Its address.
+    ///   - AS: Its autonomous system.
+    ///   - State: As RFC 4271 names it, or `Shutdown`.
+    ///   - Up: For how long the session has been established.
+    ///   - Accepted: Prefixes accepted from the neighbor.
+    ///   - Announced: Prefixes advertised to it.
+    ///   - Graceful Restart: Whether both sides have offered it.
+    ///   - End-of-RIB: Whether its End-of-RIB marker has arrived.
+    ///   - Last Reset: FRR's reason for the last reset, while the session is down.
+    ///
+    /// A second table lists the BFD sessions, if there are any:
+    ///   - BFD Neighbor: Its address.
+    ///   - Local Address: This router's address in the session.
+    ///   - Interface: The link to the neighbour, or `multihop`.
+    ///   - State: `up`, `init` or `down`.
+    ///   - Detection: Negotiated detection time.
+    ///   - Used By: The protocols that act on a failure; none after `bfd` was deleted.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show bgp summary")]
     Summary(ShowOptions),
 }
@@ -94,7 +121,11 @@ pub enum BgpView {
 /// Subcommands of `tandem show ospf`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OspfView {
-    /// Show OSPF neighbors (versions 2 and 3).
+    /// Show OSPF neighbors (versions 2 and 3)
+    ///
+    /// Each row has the router ID, OSPF version, interface and RFC 2328 state. BFD sessions follow, as in
+    /// `show bgp summary`.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show ospf neighbors")]
     Neighbors(ShowOptions),
 }
@@ -102,7 +133,31 @@ pub enum OspfView {
 /// Subcommands of `tandem show routing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingView {
-    /// Show where FRR runs, convergence per protocol and stale route removals.
+    /// Show where FRR runs, convergence per protocol and stale route removals
+    ///
+    /// If FRR does not run, the output says why. Convergence is described in routing.md.
+    ///
+    /// Columns:
+    ///   - Protocol: `bgp` or `ospf`.
+    ///   - State: `waiting` for neighbours, `settling` while the last routes come, or `converged`.
+    ///   - Since: When it converged, or when the hold began.
+    ///   - Hold Left: Maximum time until stale routes are removed.
+    ///   - Waits For: What keeps it from converging.
+    ///   - Daemon: FRR daemon.
+    ///   - Process: Process ID.
+    ///   - Failures: Exits and hangs since FRR started.
+    ///   - Last Failure: Cause and last log output.
+    ///
+    /// The node's last 20 sweeps of stale routes follow. Those after takeovers also appear in `show ha history`.
+    ///
+    /// Columns:
+    ///   - Swept At: When a hold ended.
+    ///   - Held: How long it had lasted.
+    ///   - Swept: Routes that did not come back during the hold.
+    ///   - Kept: Routes that remained.
+    ///   - Reason: `converged`, `hold time` with what was still pending, or `not configured`. Also how long each
+    ///     neighbor without graceful restart lacked this router's routes.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show routing convergence --watch 1")]
     Convergence(ShowOptions),
 }

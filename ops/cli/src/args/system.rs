@@ -20,7 +20,15 @@ pub struct SystemArgs {
 /// Subcommands of `tandem show system`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SystemView {
-    /// Show connectivity to the peer node.
+    /// Show connectivity to the peer node
+    ///
+    /// The other node is `connected` if it is heard on any HA link, and otherwise `disconnected`. Without one, the
+    /// state is `unconfigured`.
+    ///
+    /// Columns:
+    ///   - Local Node: The node that answers.
+    ///   - Remote Node: Its peer.
+    #[command(verbatim_doc_comment)]
     #[command(
         after_help = "Examples:\n  tandem show system connectivity\n  tandem show system connectivity internal"
     )]
@@ -32,7 +40,16 @@ pub enum SystemView {
         #[command(flatten)]
         options: ShowOptions,
     },
-    /// Show the node process and the routing daemons it supervises.
+    /// Show the node process and the routing daemons it supervises
+    ///
+    /// The node itself is listed as `highway`.
+    ///
+    /// Columns:
+    ///   - Process: Its name.
+    ///   - Status: `running` or `stopped`.
+    ///   - Primary: For a routing daemon, `Y` on the node that should run FRR.
+    ///   - Role: Always `combo`.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show system processes --node all")]
     Processes(ShowOptions),
     /// Show resource utilization.
@@ -49,7 +66,14 @@ pub enum UtilizationView {
     /// Short for 'session-processors detail'.
     #[command(after_help = "Examples:\n  tandem show system utilization detail")]
     Detail(ShowOptions),
-    /// Show current and peak utilization of the session processor threads.
+    /// Show current and peak utilization of the session processor threads
+    ///
+    /// The last row is the average. Stay below 80% to leave room for bursts.
+    ///
+    /// Columns:
+    ///   - Utilization: Percent of the last five seconds spent running or waiting for a core.
+    ///   - peakUsage: The busiest second of the last day.
+    #[command(verbatim_doc_comment)]
     #[command(after_help = "\
 Examples:
   tandem show system utilization session-processors

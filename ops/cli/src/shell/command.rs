@@ -155,6 +155,11 @@ pub(super) enum ShellClearCommand {
     Request(ClearCommand),
 }
 
+/// The declaration of the shell's commands, from which the manual lists them.
+pub fn shell_commands() -> Command {
+    ShellCommand::command()
+}
+
 impl Shell {
     /// Executes `line` as a configuration path or as a command.
     pub(super) async fn dispatch(&mut self, line: &ShellLine) -> LineResult {
