@@ -1,9 +1,8 @@
 //! Runs `show cluster`, `configure commit` and `request cluster …` on a node and reads the results.
 
-use std::process::Output;
-
 use anyhow::{Context as _, Result, ensure};
 use lab::cluster::Member;
+pub use lab::site::CliOutput;
 use lab::topology::Side;
 use serde_json::Value;
 
@@ -92,55 +91,17 @@ impl ClusterStatus {
     }
 }
 
-/// The exit status and output of a CLI command.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub struct CliOutput {
-    /// The exit code, or `None` if a signal ended the command.
-    pub exit_code: Option<i32>,
-    /// Standard output followed by standard error.
-    pub text: String,
-}
-
-impl CliOutput {
-    /// Fails unless the command succeeded and its output contains `expected`.
-    pub fn expect_success(&self, expected: &str) -> Result<()> {
-        self.expect_exit(0, &[expected])
-    }
-
-    /// Fails unless the command exited with `exit` and its output contains all of `words`.
-    pub fn expect_exit(&self, exit: i32, words: &[&str]) -> Result<()> {
-        let contains_all = words.iter().all(|words| self.text.contains(words));
-        ensure!(
-            self.exit_code == Some(exit) && contains_all,
-            "{exit} and {words:?} were expected of {:?}:\n{}",
-            self.exit_code,
-            self.text
-        );
-        Ok(())
-    }
-}
-
-impl From<Output> for CliOutput {
-    fn from(output: Output) -> Self {
-        let texts = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-        Self {
-            exit_code: output.status.code(),
-            text: texts.concat(),
-        }
-    }
-}
-
 impl Pair {
     /// Runs `show cluster` on a node and parses the result.
     pub fn cluster_status(&self, side: Side) -> Result<ClusterStatus> {
         ClusterStatus::from_json(&self.show(side, "cluster")?)
     }
 
-    /// Runs the CLI with `args` against a node's API socket.
-    pub fn run_cli(&self, side: Side, args: &[&str]) -> Result<CliOutput> {
-        let mut command = self.cli_command(args);
-        command.arg("--socket").arg(self.api_socket(side));
-        Ok(command.output()?.into())
+    /// Runs `tandem LINE` on a node, which must end with `exit` and print all of `words`.
+    pub fn expect_cli(&self, side: Side, line: &str, exit: i32, words: &[&str]) -> Result<()> {
+        let printed = self.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
+        println!("$ tandem {line}\n{}", printed.text);
+        printed.expect_exit(exit, words)
     }
 
     /// Commits `text` with `configure commit`, based on that node's newest revision.
@@ -218,6 +179,31 @@ impl Pair {
             let messages: Vec<_> = alarms.map(|it| string_field(it, "message")).collect();
             Ok(Some(messages).filter(|messages| !messages.is_empty()))
         })
+    }
+
+    /// Waits until `show ha` on both nodes reports the verdict "protected".
+    pub fn wait_until_protected(&self) -> Result<()> {
+        Side::BOTH
+            .into_iter()
+            .try_for_each(|side| self.wait_for_ha_verdict(side, "protected").map(drop))
+    }
+
+    /// Waits until the JSON of a node's reply to `show VIEW` contains `text`.
+    pub fn wait_for_show_text(&self, side: Side, view: &str, text: &str) -> Result<()> {
+        wait::until_true(text, || {
+            let reply = self.show(side, view)?.to_string();
+            ensure!(reply.contains(text), "{reply}");
+            Ok(true)
+        })
+    }
+
+    /// The entry of the uplink `name` in a node's `show uplinks`.
+    pub fn uplink(&self, side: Side, name: &str) -> Result<Value> {
+        let uplinks = self.show_nonempty_array(side, "uplinks", "uplinks")?;
+        let uplink = uplinks
+            .into_iter()
+            .find(|it| string_field(it, "name") == name);
+        uplink.with_context(|| format!("there is no uplink {name}"))
     }
 
     /// Waits until `show ha` on a node reports the verdict `expected`, and returns the reply.

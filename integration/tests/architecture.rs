@@ -214,29 +214,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     // The lab drives the binary from outside, so a change to the router does not rebuild it.
     ("lab", &["types", "wire", "bfd", "runtime"]),
-    // Some benchmarks measure one crate, without the router around it.
-    (
-        "bench",
-        &[
-            "lab",
-            "svr",
-            "types",
-            "wire",
-            "bfd",
-            "runtime",
-            "history",
-            "sim",
-            "session",
-            "fib",
-            "forwarding",
-            "xdp",
-            "identity",
-            "raft",
-            "raft-state",
-            "metrics",
-            "archive",
-        ],
-    ),
+    // So do the benchmarks.
+    ("bench", &["lab", "sim", "types", "wire", "runtime"]),
     ("integration", &["types", "lab", "cli"]),
 ];
 
@@ -398,7 +377,6 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "node/features/src/session_records/send_buffer.rs",
         "vrrp/src/socket.rs",
         "integration/lab/src/sys.rs",
-        "integration/lab/src/sys/packet_ring.rs",
     ];
     let root = workspace_root();
     let mut wrong = Vec::new();

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use lab::cluster::{Cluster, Member};
-use lab::demo::Deployment;
-use lab::demo::testbed::{READY_TIMEOUT, Testbed};
-use lab::progress::Progress;
-use lab::sandbox::Sandbox;
-use lab::topology::{PairNetwork, Side, SiteOptions, files};
-use runtime::Clock;
+use anyhow::Result;
+use lab::cluster::Member;
+use lab::site::{Fault, RouterSpec, Site, SiteSpec};
+use lab::topology::{PairNetwork, Side};
+use lab::wait::WAIT_TIMEOUT;
+
+use crate::runner::Run;
 
 /// A pair of routers that can be failed and restarted.
 pub(super) trait RouterPair {
@@ -16,28 +16,24 @@ pub(super) trait RouterPair {
     fn network(&self) -> &PairNetwork;
     /// Waits until one router is active and the other could take over, with at least `copies` replicated sessions.
     /// Returns the active router.
-    fn wait_until_ready(
-        &mut self,
-        copies: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side>;
+    fn wait_for_standby(&mut self, copies: SessionCounts) -> Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
-    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64>;
+    fn kill_router(&mut self, side: Side) -> Result<u64>;
     /// Kills the processes of the router `side` and leaves its links up. Returns the time in Unix nanoseconds.
-    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64>;
+    fn kill_processes(&mut self, side: Side) -> Result<u64>;
     /// Stops the router `side` as a failure would, but without freeing its memory, which would load the measured cores.
     /// Returns the time in Unix nanoseconds.
-    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn suspend_router(&mut self, side: Side) -> Result<u64> {
         self.kill_router(side)
     }
     /// Requests a switchover from the active router `side`. Returns once the request is delivered or completed.
-    fn switch_over(&mut self, side: Side) -> anyhow::Result<()>;
+    fn switch_over(&mut self, side: Side) -> Result<()>;
     /// Makes the router `side` a standby again after it has handed over the active role.
-    fn return_to_standby(&mut self, side: Side) -> anyhow::Result<()>;
+    fn return_to_standby(&mut self, side: Side) -> Result<()>;
     /// Restarts the failed router `side`.
-    fn restart(&mut self, side: Side) -> anyhow::Result<()>;
+    fn restart(&mut self, side: Side) -> Result<()>;
     /// Fails if a process has exited unexpectedly.
-    fn check_running(&mut self) -> anyhow::Result<()>;
+    fn check_running(&mut self) -> Result<()>;
 }
 
 /// The numbers of sessions that both routers must have.
@@ -50,7 +46,20 @@ pub(super) struct SessionCounts {
 }
 
 impl SessionCounts {
-    /// The total number of sessions.
+    pub(super) const fn tcp(tcp_connections: u32) -> Self {
+        Self {
+            tcp_connections,
+            idle_udp_sessions: 0,
+        }
+    }
+
+    pub(super) const fn udp(idle_udp_sessions: u32) -> Self {
+        Self {
+            tcp_connections: 0,
+            idle_udp_sessions,
+        }
+    }
+
     pub(super) const fn total(self) -> u32 {
         self.tcp_connections.saturating_add(self.idle_udp_sessions)
     }
@@ -67,127 +76,81 @@ const REPLICATION_US_PER_SESSION: u64 = 50;
 /// The default advertisement interval of both Tandem and keepalived.
 pub(super) const DEFAULT_ADVERT_INTERVAL_MS: u16 = 1_000;
 
-/// The options for the lab's site with the default VRRP advertisement interval.
-pub(super) fn default_vrrp_site_options() -> SiteOptions {
-    SiteOptions {
-        vrrp_interval_ms: DEFAULT_ADVERT_INTERVAL_MS,
-        ..SiteOptions::default()
+impl Run<'_> {
+    /// The lab's pair with a witness, which runs the binary under test.
+    pub(super) fn router(&self, vrrp_interval_ms: u16) -> RouterSpec {
+        RouterSpec::new(self.sandbox.program()).vrrp_interval_ms(vrrp_interval_ms)
     }
-}
 
-/// Starts a new cluster on `network`, with `more` lines of configuration.
-pub(super) fn start_tandem(
-    network: PairNetwork,
-    sandbox: &Sandbox,
-    options: SiteOptions,
-    more: &str,
-    clock: Clock,
-) -> anyhow::Result<Testbed> {
-    start_tandem_with_config(
-        network,
-        sandbox,
-        options,
-        |site| [site, more].concat(),
-        clock,
-    )
-}
+    /// Builds `site` without starting its members.
+    pub(super) fn build_site(&self, site: impl Into<SiteSpec>) -> Result<Site> {
+        site.into()
+            .progress(&self.progress)
+            .build(self.sandbox.directory())
+    }
 
-/// Starts a new cluster on `network`, with the configuration that `rewrite` makes of the lab's.
-pub(super) fn start_tandem_with_config(
-    network: PairNetwork,
-    sandbox: &Sandbox,
-    options: SiteOptions,
-    rewrite: impl Fn(&str) -> String,
-    clock: Clock,
-) -> anyhow::Result<Testbed> {
-    let mut cluster = Cluster::create_without_starting(
-        network,
-        sandbox.current_executable(),
-        sandbox.directory(),
-        |member, home| {
-            let mut files = files::member_files(member, home, options);
-            for file in files.iter_mut().filter(|it| it.name == "site.conf") {
-                file.text = rewrite(&file.text);
-            }
-            files
-        },
-    )?;
-    for member in Member::ALL {
-        let data = cluster.member_directory(member).join("data");
-        if data.exists() {
-            std::fs::remove_dir_all(data)?;
+    /// Builds `site` and waits until it is ready.
+    pub(super) fn start_site(&self, site: impl Into<SiteSpec>) -> Result<Site> {
+        let mut site = self.build_site(site)?;
+        site.start_and_wait()?;
+        Ok(site)
+    }
+
+    /// Polls `condition` until it holds, for at most [`WAIT_TIMEOUT`].
+    pub(super) fn wait_until(&self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
+        let deadline = self.clock.now() + WAIT_TIMEOUT;
+        while !condition() {
+            anyhow::ensure!(
+                self.clock.now() < deadline,
+                "still waiting after {WAIT_TIMEOUT:?} for {what}"
+            );
+            std::thread::sleep(Duration::from_millis(50));
         }
-        cluster.start(member)?;
+        Ok(())
     }
-    Ok(Testbed {
-        cluster,
-        clock,
-        deployment: Deployment::DualNode,
-        takeovers_so_far: 0,
-    })
 }
 
-/// Polls `condition` until it holds, for at most [`READY_TIMEOUT`].
-pub(super) fn wait_until(
-    clock: Clock,
-    what: &str,
-    condition: impl Fn() -> bool,
-) -> anyhow::Result<()> {
-    let deadline = clock.now() + READY_TIMEOUT;
-    while !condition() {
-        anyhow::ensure!(
-            clock.now() < deadline,
-            "still waiting after {READY_TIMEOUT:?} for {what}"
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
-}
-
-impl RouterPair for Testbed {
+impl RouterPair for Site {
     fn network(&self) -> &PairNetwork {
-        Cluster::network(&self.cluster)
+        &self.network
     }
 
-    fn wait_until_ready(
-        &mut self,
-        copies: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side> {
-        let time_limit = copies.extend_timeout_for_replication(READY_TIMEOUT);
-        let active = self.wait_until_ready_within(time_limit, progress)?;
-        self.wait_for_same_epoch(progress)?;
+    fn wait_for_standby(&mut self, copies: SessionCounts) -> Result<Side> {
+        let time_limit = copies.extend_timeout_for_replication(WAIT_TIMEOUT);
+        let active = self.wait_until_ready_within(time_limit)?;
+        self.wait_for_same_epoch()?;
         if copies.total() > 0 {
-            self.wait_for_replication(active, copies.total().into(), time_limit, progress)?;
+            self.wait_for_session_count(copies.total().into(), time_limit)?;
         }
         Ok(active)
     }
 
-    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64> {
-        Ok(self.cluster.kill_and_cut_links(side)?)
+    fn kill_router(&mut self, side: Side) -> Result<u64> {
+        self.inject(side, Fault::PowerCut)
     }
 
-    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64> {
-        Ok(self.cluster.kill(Member::Node(side))?)
+    fn kill_processes(&mut self, side: Side) -> Result<u64> {
+        self.inject(side, Fault::Kill)
     }
 
-    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
-        Ok(self.cluster.suspend_and_cut_links(side)?)
+    fn suspend_router(&mut self, side: Side) -> Result<u64> {
+        self.inject(side, Fault::Halt)
     }
 
-    fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
-        Ok(self.cluster.command_client(side).switch_over()?)
+    fn switch_over(&mut self, side: Side) -> Result<()> {
+        self.inject(side, Fault::Switchover).map(drop)
     }
 
-    fn return_to_standby(&mut self, _side: Side) -> anyhow::Result<()> {
-        Ok(())
+    fn return_to_standby(&mut self, side: Side) -> Result<()> {
+        self.repair(side, Fault::Switchover)
     }
 
-    fn restart(&mut self, side: Side) -> anyhow::Result<()> {
-        Ok(self.cluster.restart_and_restore_links(side)?)
+    fn restart(&mut self, side: Side) -> Result<()> {
+        self.instance_mut(Member::Node(side)).kill_if_started()?;
+        self.power_on(side)
     }
 
-    fn check_running(&mut self) -> anyhow::Result<()> {
-        Ok(self.cluster.check_running()?)
+    fn check_running(&mut self) -> Result<()> {
+        Site::check_running(self)
     }
 }

@@ -1,18 +1,22 @@
 //! The public interface of the last release. Items may be added, and disappear only with a step in the changelog.
 
+use crate::TANDEM_BINARY;
+use anyhow::Context as _;
+use anyhow::Result;
+use anyhow::ensure;
+use config::schema;
+use config::schema::Item;
+use integration::release::missing_golden_lines;
+use integration::release::read_files_recursively;
+use lab::harness::Case;
+use lab::harness::case;
+use lab::sandbox::Sandbox;
+use prost_reflect::DescriptorPool;
+use prost_reflect::Kind;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
-
-use anyhow::{Context as _, Result, ensure};
-use config::schema::{self, Item};
-use integration::release::{missing_golden_lines, read_files_recursively};
-use lab::harness::{Case, case};
-use lab::sandbox::Sandbox;
-use prost_reflect::{DescriptorPool, Kind};
-use serde_json::Value;
-
-use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(
     released_cli_api_and_config_interface_is_still_present
@@ -43,6 +47,7 @@ fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result
         ensure!(changelog.contains(name), "the changelog omits {name}");
         missing.retain(|item| !item.split(' ').any(|word| word == name));
     }
+    missing.retain(|item| !item.strip_prefix("command ").is_some_and(is_in_lab_binary));
     // The help text does not list hidden aliases, but the parser accepts them.
     missing.retain(|item| {
         item.strip_prefix("command ")
@@ -50,6 +55,11 @@ fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result
     });
     ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
     Ok(())
+}
+
+/// Whether `tandem-lab` parses the command `line`. Its own tests check those commands.
+fn is_in_lab_binary(line: &str) -> bool {
+    line.starts_with("tandem lab bench") || line.starts_with("tandem lab sim")
 }
 
 fn help_text(line: &str) -> Result<String> {
@@ -63,6 +73,9 @@ fn help_text(line: &str) -> Result<String> {
 
 fn collect_cli_items(line: &str, items: &mut PublicInterfaceNames) -> Result<()> {
     items.insert(format!("command {line}"));
+    if is_in_lab_binary(line) {
+        return Ok(());
+    }
     for section in help_text(line)?.split("\n\n") {
         let rows = section
             .lines()

@@ -1,26 +1,22 @@
 //! Heartbeats and Raft continue while at least one HA link works.
 
 use std::net::Ipv4Addr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use integration::{Pair, PairOptions, wait};
+use anyhow::{Context as _, Result, ensure};
+use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::{DirectLink, LinkFault};
-use lab::operator::{CommandClient, CommitOutcome};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
-use runtime::Clock;
 use serde_json::Value;
 
-use crate::TANDEM_BINARY;
+use crate::commit_load::{CommitLoad, CommitTotals};
 use crate::support::TrafficLoad;
+use crate::{quiet_machine, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_either_ha_link_is_reported_and_does_not_affect_traffic),
@@ -36,21 +32,19 @@ pub(crate) const CASES: &[Case] = &[
         .run_alone(),
 ];
 
-/// The longest acceptable commit on a machine that is busy with other tests. `tandem lab bench links` measures it on an
-/// idle one.
+/// The election timeout on a quiet machine, where no commit may take as long.
+const SHORT_ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
+/// The longest acceptable commit on a machine that is busy with other tests.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_raft_on_both_links,
-        ..PairOptions::default()
-    };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let spec = router().edit_node_toml(with_raft_on_both_links);
+    let (mut pair, active) = Pair::launch(sandbox, spec)?;
     let mut load = TrafficLoad::start(&pair, 20)?;
     let epoch = pair.ha_status(active)?.epoch;
     let standby = active.other();
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_ha_verdict(&pair, active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     let cost = pair.show(active, "stats ha what-if part ha-link name ha0")?;
     let figures = [0, 1, 2].map(|row| cost.pointer(&format!("/stats/{row}/value"))?.as_f64());
     ensure!(
@@ -66,7 +60,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     pair.network
         .cut(standby, &node.ha_switch_port, LinkFault::SilentDrop)?;
     wait_for_link_states(&pair, ["down", "up"])?;
-    wait_for_ha_verdict(&pair, active, "degraded")?;
+    pair.wait_for_ha_verdict(active, "degraded")?;
     let explained = pair.show(active, "ha explain")?;
     ensure!(
         explained.to_string().contains("\"name\":\"ha-links\""),
@@ -78,7 +72,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     let node = pair.network.node(standby);
     pair.network.restore(standby, &node.ha_switch_port)?;
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_ha_verdict(&pair, active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
 
     // Cut the direct link.
     let host = &pair.network.node(standby).host;
@@ -104,33 +98,20 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
 fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_four_ha_links,
-        ..PairOptions::default()
-    };
-    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
+    let spec = quiet_machine::router().edit_node_toml(with_four_ha_links);
+    let mut pair = Pair::build(sandbox, spec)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     for link in EXTRA_HA_LINK_NUMBERS {
         let device = format!("ha{link}");
         DirectLink::between(a, b, &device)?;
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-            host.apply(&[NetChange::Address(
-                &device,
-                ip_prefix(extra_link_address(link, side), 30),
-            )])?;
+            host.add_address(&device, ip_prefix(extra_link_address(link, side), 30))?;
         }
     }
-    for member in [
-        Member::Node(Side::A),
-        Member::Node(Side::B),
-        Member::Witness,
-    ] {
-        pair.start(member)?;
-    }
-    let active = pair.wait_until_ready()?;
+    let active = pair.start_and_wait()?;
     wait_for_link_states(&pair, ["up"; 4])?;
     let mut load = TrafficLoad::start(&pair, 20)?;
-    let commits = CommitLoad::start(&pair)?;
+    let commits = CommitLoad::start(&pair, 1)?;
     let standby = active.other();
 
     // The last remaining link is one that no connection used at the start.
@@ -138,7 +119,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
     let mut states = ["down", "up", "up", "up"];
     for next in ["ha1", "ha2", ""] {
-        commits.wait_for_progress()?;
+        commits.wait_for_commits(10)?;
         load.open_connections(&pair, 10)?;
         pair.wait_for_replication(load.session_count())?;
         wait_for_link_states(&pair, states)?;
@@ -153,11 +134,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         }
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
-    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
-    ensure!(
-        slowest < MAX_COMMIT_TIME,
-        "one of {done} commits took {slowest:?}"
-    );
+    check_commits(&pair, commits)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -172,8 +149,8 @@ const fn extra_link_address(link: u8, side: Side) -> Ipv4Addr {
 }
 
 /// Edits `node.toml` so that Raft and heartbeats use all four HA links.
-fn with_four_ha_links(name: &str, text: &str) -> String {
-    let mut text = with_raft_on_both_links(name, text);
+fn with_four_ha_links(text: &str) -> String {
+    let mut text = with_raft_on_both_links(text);
     for side in Side::BOTH {
         let listening = format!("\"{}:7400\"", side.direct_ha_address());
         let more = EXTRA_HA_LINK_NUMBERS
@@ -197,17 +174,14 @@ fn with_four_ha_links(name: &str, text: &str) -> String {
 /// Checks that an HA link recovers after its device is recreated with a new interface index, which requires binding its
 /// socket again.
 fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (mut pair, active) = Pair::launch(sandbox, router())?;
     wait_for_link_states(&pair, ["up", "up"])?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     b.apply(&[NetChange::Delete("ha1")])?;
     wait_for_link_states(&pair, ["up", "down"])?;
     DirectLink::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-        host.apply(&[NetChange::Address(
-            "ha1",
-            ip_prefix(side.direct_ha_address(), 30),
-        )])?;
+        host.add_address("ha1", ip_prefix(side.direct_ha_address(), 30))?;
     }
     wait_for_link_states(&pair, ["up", "up"])?;
     ensure!(pair.wait_until_ready()? == active);
@@ -215,7 +189,7 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
 }
 
 fn commits_on_both_nodes_are_not_delayed_by_ha_link_loss(sandbox: &Sandbox) -> Result<()> {
-    check_commits_during_link_loss(sandbox, PairOptions::default().vrrp_interval_ms)
+    check_commits_during_link_loss(sandbox, integration::VRRP_INTERVAL_MS)
 }
 
 /// Checks that Raft connections leave a failed HA link quickly, although slow advertisements declare the link down only
@@ -227,34 +201,34 @@ fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
 }
 
 fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<()> {
-    let files = PairOptions {
-        rewrite_generated_file: &with_raft_on_both_links,
-        vrrp_interval_ms,
-        ..PairOptions::default()
-    };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    let standby = active.other();
+    let spec = quiet_machine::router()
+        .edit_node_toml(with_raft_on_both_links)
+        .vrrp_interval_ms(vrrp_interval_ms);
+    let spec = quiet_machine::choose(spec.clone().election_timeout(SHORT_ELECTION_TIMEOUT), spec);
+    let (pair, active) = Pair::launch(sandbox, spec)?;
     wait_for_link_states(&pair, ["up", "up"])?;
-    let commits = CommitLoad::start(&pair)?;
-    commits.wait_for_progress()?;
-    for _ in 0..2 {
-        let ha0 = &pair.network.node(standby).ha_switch_port;
-        pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
-        commits.wait_for_progress()?;
-        pair.network.restore(standby, ha0)?;
-        wait_for_link_states(&pair, ["up", "up"])?;
+    let commits = CommitLoad::start(&pair, 1)?;
+    commits.wait_for_commits(10)?;
+    let before = terms_and_epoch(&pair, active)?;
+    for side in [active.other(), active.other(), active] {
+        let ha0 = &pair.network.node(side).ha_switch_port;
+        pair.network.cut(side, ha0, LinkFault::SilentDrop)?;
+        commits.wait_for_commits(10)?;
+        pair.network.restore(side, ha0)?;
+        wait_for_heartbeats(&pair)?;
 
-        let wire = &pair.network.node(standby).host;
+        let wire = &pair.network.node(side).host;
         wire.apply(&[NetChange::Down("ha1")])?;
-        commits.wait_for_progress()?;
+        commits.wait_for_commits(10)?;
         wire.apply(&[NetChange::Up("ha1")])?;
-        wait_for_link_states(&pair, ["up", "up"])?;
+        wait_for_heartbeats(&pair)?;
     }
-    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
+    let after = terms_and_epoch(&pair, active)?;
     ensure!(
-        slowest < MAX_COMMIT_TIME,
-        "one of {done} commits took {slowest:?}"
+        after == before,
+        "terms and epoch {before:?} became {after:?}"
     );
+    check_commits(&pair, commits)?;
     // Heartbeats must have moved the connections; their own timers take ten times as long.
     let logs = Side::BOTH
         .map(|side| pair.log_tail(Member::Node(side), 100_000))
@@ -266,96 +240,47 @@ fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> R
     Ok(())
 }
 
-/// A thread per node that commits configurations continuously, and fails on an unknown or failed outcome.
-struct CommitLoad {
-    stop_with_count_and_max_latency: Arc<AtomicBool>,
-    commit_counts: [Arc<AtomicU64>; 2],
-    threads: Vec<JoinHandle<Result<Duration>>>,
+/// Checks that no commit failed or waited for an election.
+fn check_commits(pair: &Pair, commits: CommitLoad) -> Result<()> {
+    let CommitTotals {
+        summary,
+        failed,
+        slowest,
+    } = commits.stop_and_check(pair)?;
+    ensure!(
+        failed + summary.unknown_outcome_commits == 0,
+        "{failed} commits failed: {summary:?}"
+    );
+    ensure!(
+        slowest < quiet_machine::choose(SHORT_ELECTION_TIMEOUT, MAX_COMMIT_TIME),
+        "one commit took {slowest:?}: {summary:?}"
+    );
+    Ok(())
 }
 
-impl CommitLoad {
-    fn start(pair: &Pair) -> Result<Self> {
-        let mut commits = Self {
-            stop_with_count_and_max_latency: Arc::default(),
-            commit_counts: Default::default(),
-            threads: Vec::new(),
-        };
-        let clock = Clock::start();
-        for (side, done) in Side::BOTH.into_iter().zip(&commits.commit_counts) {
-            let operator = CommandClient::new(TANDEM_BINARY.as_ref(), &pair.api_socket(side));
-            let text = operator.running_config()?.text;
-            let file = pair.directory().join(format!("operator-{}", side.name()));
-            let (stop, done) = (
-                Arc::clone(&commits.stop_with_count_and_max_latency),
-                Arc::clone(done),
-            );
-            commits.threads.push(std::thread::spawn(move || {
-                let (mut base, mut slowest) = (operator.running_config()?.revision, Duration::ZERO);
-                while !stop.load(Ordering::Relaxed) {
-                    std::fs::write(&file, format!("{text}# {} after {base}\n", side.name()))?;
-                    let started = clock.now();
-                    let outcome = operator.commit(&file, base)?;
-                    slowest = slowest.max(clock.now() - started);
-                    base = match outcome {
-                        CommitOutcome::Committed { revision, .. } => {
-                            done.fetch_add(1, Ordering::Relaxed);
-                            revision
-                        }
-                        // The other node's commit came first.
-                        CommitOutcome::Stale { revision, .. } => revision,
-                        CommitOutcome::Unknown | CommitOutcome::Failed(_) => {
-                            bail!("node {}: {outcome:?}", side.name())
-                        }
-                    };
-                }
-                Ok(slowest)
-            }));
+/// Waits until both nodes receive heartbeats on both HA links. A restored link needs a second if an ARP request was
+/// lost, although it may never have been declared down.
+fn wait_for_heartbeats(pair: &Pair) -> Result<()> {
+    for side in Side::BOTH {
+        for link in ["/links/0/heard", "/links/1/heard"] {
+            let heard = || anyhow::Ok(pair.show(side, "ha links")?.pointer(link).cloned());
+            let before = heard()?;
+            wait::until_true("a heartbeat", || Ok(heard()? != before))?;
         }
-        Ok(commits)
     }
+    wait_for_link_states(pair, ["up", "up"])
+}
 
-    /// Waits until each node has made ten more commits.
-    fn wait_for_progress(&self) -> Result<()> {
-        let count = || {
-            self.commit_counts
-                .each_ref()
-                .map(|done| done.load(Ordering::Relaxed))
-        };
-        let before = count();
-        wait::until_true("commits at both nodes", || {
-            let is_over = self.threads.iter().any(JoinHandle::is_finished);
-            Ok(is_over
-                || count()
-                    .iter()
-                    .zip(before)
-                    .all(|(now, before)| *now >= before + 10))
-        })
-    }
-
-    /// Stops committing, and returns the number of commits and the longest latency.
-    fn stop_with_count_and_max_latency(self) -> Result<(u64, Duration)> {
-        self.stop_with_count_and_max_latency
-            .store(true, Ordering::Relaxed);
-        let mut slowest = Duration::ZERO;
-        for operator in self.threads {
-            let took = operator
-                .join()
-                .map_err(|_| anyhow!("an operator's thread broke"))??;
-            slowest = slowest.max(took);
-        }
-        let done = self
-            .commit_counts
-            .iter()
-            .map(|done| done.load(Ordering::Relaxed));
-        Ok((done.sum(), slowest))
-    }
+/// The Raft terms and the epoch, which change with every election or takeover.
+fn terms_and_epoch(pair: &Pair, side: Side) -> Result<(Vec<u64>, String)> {
+    let reply = pair.show(side, "cluster")?;
+    let groups = reply.get("groups").and_then(Value::as_array);
+    let terms = groups.and_then(|all| all.iter().map(|it| it.get("term")?.as_u64()).collect());
+    Ok((terms.context("no terms")?, pair.ha_status(side)?.epoch))
 }
 
 /// Edits `node.toml` so that both nodes listen for Raft on both HA links.
-fn with_raft_on_both_links(name: &str, text: &str) -> String {
-    if name != "node.toml" {
-        return text.to_owned();
-    }
+fn with_raft_on_both_links(text: &str) -> String {
     let mut text = text.to_owned();
     for side in Side::BOTH {
         let first = format!("\"{}:7400\"", side.switched_ha_address());
@@ -387,16 +312,6 @@ fn wait_for_link_states<const N: usize>(pair: &Pair, expected: [&str; N]) -> Res
                 ensure!(number("rtt_us").is_some(), "{link}");
             }
         }
-        Ok(true)
-    })
-}
-
-fn wait_for_ha_verdict(pair: &Pair, side: Side, expected: &str) -> Result<()> {
-    wait::until_true(&format!("the verdict {expected}"), || {
-        let reply = pair.show(side, "ha")?;
-        let verdict = reply.get("verdict").and_then(Value::as_str);
-        let checks = reply.get("checks").map(ToString::to_string);
-        ensure!(verdict == Some(expected), "{verdict:?}: {checks:?}");
         Ok(true)
     })
 }

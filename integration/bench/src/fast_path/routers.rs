@@ -11,22 +11,19 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::flowtable;
-use crate::forwarding::{
-    GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node_with_config,
-};
-use crate::peer::{check_programs, program_path, run_to_completion};
-use crate::replication::read_nf_conntrack_max;
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
+use crate::peer::read_nf_conntrack_max;
+use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
-use lab::observe::ShowClient;
 use lab::pppoe::AccessConcentrator;
-use lab::process::{Process, resident_bytes};
 use lab::sandbox::Sandbox;
-use lab::topology::SingleNodeNetwork;
+use lab::site::{Instance, RouterSpec};
 use lab::topology::pair_witness::{
     LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix,
 };
 use lab::topology::pppoe::{provider_options, with_pppoe_uplink};
+use lab::topology::{Side, SingleNodeNetwork, single};
 
 /// The router under test and its CPU placement.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -137,8 +134,8 @@ impl From<XdpAttachMode> for RouterVariant {
 const CONNTRACK_RULE: &str = "type filter hook forward priority filter
         ct state invalid drop";
 
-/// A started router: the node's process and a client to query it, or `None` for Linux.
-pub(super) struct RunningRouter(pub(super) Option<(Process, ShowClient)>);
+/// A started router: a Tandem node, or `None` for Linux.
+pub(super) struct RunningRouter(pub(super) Option<Instance>);
 
 /// Conntrack entries reserved for connections other than the measured ones.
 const SPARE_CONNTRACK_ENTRIES: u32 = 1_000;
@@ -154,7 +151,12 @@ impl RunningRouter {
         sandbox: &Sandbox,
     ) -> anyhow::Result<Self> {
         let node = |cores: &[usize], processors| {
-            Self::start_tandem_node(network, sandbox, (cores, processors), "")
+            Self::start_router(
+                &native_xdp_router(sandbox, processors),
+                network,
+                sandbox,
+                cores,
+            )
         };
         let linux = |rules: &str| {
             configure_linux(&network.node, sandbox.directory(), rules)?;
@@ -163,16 +165,14 @@ impl RunningRouter {
         match router {
             RouterVariant::Tandem => node(&[NODE_CORE], 1),
             RouterVariant::Gateway(feature @ GatewayFeature::Pppoe) => {
-                Self::start_with_config(network, sandbox, (&[NODE_CORE], 1), |site| {
-                    with_pppoe_uplink(site) + &feature.config_lines()
-                })
+                let router = native_xdp_router(sandbox, 1)
+                    .edit_config(with_pppoe_uplink)
+                    .more_config(&feature.config_lines());
+                Self::start_router(&router, network, sandbox, &[NODE_CORE])
             }
-            RouterVariant::Gateway(feature) => Self::start_tandem_node(
-                network,
-                sandbox,
-                (&[NODE_CORE], 1),
-                &feature.config_lines(),
-            ),
+            RouterVariant::Gateway(feature) => {
+                Self::start_tandem_node(network, sandbox, &[NODE_CORE], &feature.config_lines())
+            }
             RouterVariant::TandemGenericXdp => {
                 network
                     .traffic_generator
@@ -206,66 +206,47 @@ impl RunningRouter {
         }
     }
 
-    /// Starts a Tandem node with the given cores and number of session processors, and `more` lines of configuration.
+    /// Starts a Tandem node on `cores`, with one session processor and `more` lines of configuration.
     pub(super) fn start_tandem_node(
         network: &SingleNodeNetwork,
         sandbox: &Sandbox,
-        placement: (&[usize], usize),
+        cores: &[usize],
         more: &str,
     ) -> anyhow::Result<Self> {
-        Self::start_with_config(network, sandbox, placement, |site| site.to_owned() + more)
-    }
-
-    fn start_with_config(
-        network: &SingleNodeNetwork,
-        sandbox: &Sandbox,
-        placement: (&[usize], usize),
-        edit: impl Fn(&str) -> String,
-    ) -> anyhow::Result<Self> {
-        let process =
-            start_node_with_config(&network.node, sandbox, placement, ("raw", "untagged"), edit)?;
-        let socket = sandbox.directory().join("a/tandem.sock");
-        Ok(Self(Some((
-            process,
-            ShowClient::new(sandbox.current_executable(), &socket),
-        ))))
-    }
-
-    /// The node's memory use, in bytes.
-    pub(super) fn resident_memory_bytes(&self) -> anyhow::Result<u64> {
-        resident_bytes(
-            self.0
-                .as_ref()
-                .context("the Linux router has no process")?
-                .0
-                .id(),
+        Self::start_router(
+            &native_xdp_router(sandbox, 1).more_config(more),
+            network,
+            sandbox,
+            cores,
         )
     }
 
-    /// Reads one of the node's metrics with `show stats`.
-    pub(super) fn metric(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
-        let (_, observer) = self.0.as_ref().context("the Linux router has no metrics")?;
-        observer
-            .metric(family, metric)?
-            .with_context(|| format!("the node has no metric {metric}"))
+    fn start_router(
+        router: &RouterSpec,
+        network: &SingleNodeNetwork,
+        sandbox: &Sandbox,
+        cores: &[usize],
+    ) -> anyhow::Result<Self> {
+        let node = start_node(router, Side::A, &network.node, sandbox.directory(), cores)?;
+        Ok(Self(Some(node)))
+    }
+
+    pub(super) fn node(&self) -> anyhow::Result<&Instance> {
+        self.0.as_ref().context("the Linux router has no node")
     }
 
     /// Fails if the node's process has exited.
     pub(super) fn check_running(&mut self) -> anyhow::Result<()> {
-        if let Some((node, _)) = &mut self.0 {
-            let ended = node.try_wait()?;
-            ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
-        }
-        Ok(())
+        self.0.as_mut().map_or(Ok(()), Instance::check_running)
     }
 
     /// Pins the node's session processor to its own core, and all its other threads to the lab's core.
     pub(super) fn pin_session_processor(&self) -> anyhow::Result<()> {
-        let Some((node, _)) = &self.0 else {
+        let Some(node) = &self.0 else {
             return Ok(());
         };
         let mut has_processor = false;
-        for thread in std::fs::read_dir(format!("/proc/{}/task", node.id()))? {
+        for thread in std::fs::read_dir(format!("/proc/{}/task", node.process_id()?))? {
             let thread = thread?;
             // Skip a thread that has exited meanwhile.
             let Ok(name) = std::fs::read_to_string(thread.path().join("comm")) else {
@@ -292,11 +273,10 @@ impl RunningRouter {
         sent: RangeInclusive<u64>,
         sessions: u32,
     ) -> anyhow::Result<Option<u64>> {
-        let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS)
-        else {
+        let Some(node) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS) else {
             return Ok(None);
         };
-        let reply = observer.show("sessions --rows all")?;
+        let reply = node.show("sessions --rows all")?;
         let sessions = reply.get("sessions").and_then(Value::as_array);
         let sessions = sessions.context("the node lists no sessions")?;
         let packets = |session: &Value| session.pointer("/forward/volume/packets")?.as_u64();
@@ -306,6 +286,10 @@ impl RunningRouter {
             counted.abs_diff(counted.clamp(*sent.start(), *sent.end())),
         ))
     }
+}
+
+fn native_xdp_router(sandbox: &Sandbox, processors: usize) -> RouterSpec {
+    single::router(sandbox.program(), "raw", "untagged", processors)
 }
 
 /// Fails unless the kernel can track `sessions` connections.
@@ -321,7 +305,6 @@ pub(super) fn check_conntrack_capacity(sessions: u32) -> anyhow::Result<()> {
 
 /// The number of sessions that the kernel can track. The limit is machine-wide, so the lab does not change it.
 pub(super) fn conntrack_capacity() -> anyhow::Result<u32> {
-    check_programs(&[("nft", "nftables")])?;
     let most = u32::try_from(read_nf_conntrack_max()?).unwrap_or(u32::MAX);
     Ok(most.saturating_sub(SPARE_CONNTRACK_ENTRIES))
 }

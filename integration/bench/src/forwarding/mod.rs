@@ -12,11 +12,11 @@ mod generator;
 pub(super) mod session;
 mod sink;
 
-use std::process::{Command, ExitCode};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -25,14 +25,13 @@ use runtime::Clock;
 use serde_json::json;
 
 use super::fast_path::TrafficProfile;
-use super::report::{BenchCase, TableFormat, json_report};
+use super::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use generator::Generator;
-use lab::failure::OutputFormat;
+use lab::cluster::Member;
 use lab::host::Host;
-use lab::process::Process;
-use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
-use lab::topology::{SingleNodeNetwork, single};
+use lab::site::{Instance, RouterSpec};
+use lab::topology::{Side, SingleNodeNetwork, single};
 use sink::Sink;
 pub(super) use sink::open_sampling_socket;
 
@@ -62,13 +61,13 @@ Examples:
   tandem lab bench forwarding --sessions 128,1000000 --frames 64,1500,imix
   tandem lab bench forwarding --families ipv6 --table markdown
   tandem lab bench forwarding --port raw --json")]
-pub struct ForwardingArgs {
+pub(crate) struct ForwardingArgs {
     /// Disable the fast path and use this packet I/O backend.
     #[arg(long, value_enum)]
-    pub port: Option<IoBackend>,
+    pub(crate) port: Option<IoBackend>,
     /// Session counts to measure in turn. With --port, only the first is used.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
-    pub sessions: Vec<u32>,
+    pub(crate) sessions: Vec<u32>,
     /// Frame size in bytes including the FCS, or `imix`: 64, 594 and 1518 bytes at 7:4:1. IPv6 test frames
     /// have at least 72 bytes.
     #[arg(
@@ -78,7 +77,7 @@ pub struct ForwardingArgs {
         default_value = "64",
         conflicts_with = "port"
     )]
-    pub frames: Vec<FrameSizes>,
+    pub(crate) frames: Vec<FrameSizes>,
     /// Address families to measure. Neither implementation translates IPv6.
     #[arg(
         long,
@@ -87,24 +86,18 @@ pub struct ForwardingArgs {
         default_value = "ipv4",
         conflicts_with = "port"
     )]
-    pub families: Vec<Family>,
+    pub(crate) families: Vec<Family>,
     /// XDP mode. The targets are set for native mode.
     #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
-    pub xdp: XdpAttachMode,
+    pub(crate) xdp: XdpAttachMode,
     /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
-    /// Table format.
-    #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub json: bool,
+    pub(crate) seconds: u8,
 }
 
 /// Packet I/O backend.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum IoBackend {
+pub(crate) enum IoBackend {
     /// Packet sockets with batched system calls.
     Raw,
     /// The pnet library's sockets.
@@ -113,7 +106,7 @@ pub enum IoBackend {
 
 /// XDP attach mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum XdpAttachMode {
+pub(crate) enum XdpAttachMode {
     /// Native XDP.
     Driver,
     /// Generic XDP, as used when the driver lacks XDP support.
@@ -122,7 +115,7 @@ pub enum XdpAttachMode {
 
 /// Address family.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Family {
+pub(crate) enum Family {
     /// IPv4, with source NAT.
     Ipv4,
     /// IPv6, without NAT.
@@ -131,7 +124,7 @@ pub enum Family {
 
 /// Frame size, including the FCS.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum FrameSizes {
+pub(crate) enum FrameSizes {
     /// All frames have this size in bytes.
     Fixed([u16; 1]),
     /// The simple Internet mix (IMIX).
@@ -179,7 +172,7 @@ impl ForwardingArgs {
     }
 
     /// The session count for a `--port` measurement.
-    fn slow_path_sessions(&self) -> anyhow::Result<u16> {
+    fn slow_path_sessions(&self) -> Result<u16> {
         let first = self
             .sessions
             .first()
@@ -211,98 +204,68 @@ struct SlowPathResult {
     frames_wrong: u64,
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub fn run(args: &ForwardingArgs) -> ExitCode {
-    match args.port {
-        None => super::fast_path::run(args),
-        Some(port) => sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-            run_slow_path_bench(args, port, sandbox)
-        }),
+impl Benchmark for ForwardingArgs {
+    fn programs(&self) -> Vec<Program> {
+        match self.port {
+            Some(_) => Vec::new(),
+            None => vec![("nft", "nftables")],
+        }
+    }
+
+    fn needs_two_cores(&self) -> bool {
+        true
+    }
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        match self.port {
+            Some(port) => run_slow_path_bench(self, port, run),
+            None => super::fast_path::measure(self, run),
+        }
     }
 }
 
-fn run_slow_path_bench(
-    args: &ForwardingArgs,
-    port: IoBackend,
-    sandbox: &Sandbox,
-) -> anyhow::Result<bool> {
-    let session_count = args.slow_path_sessions()?;
-    require_two_cpu_cores()?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    progress.print_step("building the lab: generator, one node, sink");
+fn run_slow_path_bench(args: &ForwardingArgs, port: IoBackend, run: &Run<'_>) -> Result<Report> {
+    let (session_count, clock) = (args.slow_path_sessions()?, run.clock);
+    run.step("building the lab: generator, one node, sink");
     let network = SingleNodeNetwork::build()?;
-    let io_mode = (port.name(), "off");
-    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), io_mode, "")?;
-    progress.print_step(&format!(
+    let router = single::router(run.sandbox.program(), port.name(), "off", 1);
+    let directory = run.sandbox.directory();
+    let mut node = start_node(&router, Side::A, &network.node, directory, &[NODE_CORE])?;
+    run.step(&format!(
         "opening {session_count} UDP sessions through the NAT"
     ));
-    let sessions = session::establish_sessions(&network, session_count, clock, || {
-        let ended = node.try_wait()?;
-        ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
-        Ok(())
-    })?;
-    progress.print_step(&format!("offering 64-byte frames for {} s", args.seconds));
+    let sessions =
+        session::establish_sessions(&network, session_count, clock, || node.check_running())?;
+    run.step(&format!("offering 64-byte frames for {} s", args.seconds));
     let result = measure_slow_path(&network, &sessions, args, clock)?;
-    progress.clear_spinner();
-    Ok(print_report(args, port, result))
+    Ok(slow_path_report(args, port, result))
 }
 
-/// Starts a node on `cores` with `processors` session processors. `port` and `fast_path` are values for `node.toml`,
-/// and `more` holds extra configuration lines.
+/// Starts the node `side` of `router` on `host`, confined to `cores`. The caller continues on the generator's core.
 pub(super) fn start_node(
+    router: &RouterSpec,
+    side: Side,
     host: &Host,
-    sandbox: &Sandbox,
-    placement: (&[usize], usize),
-    packet_io: (&str, &str),
-    more: &str,
-) -> anyhow::Result<Process> {
-    start_node_with_config(host, sandbox, placement, packet_io, |site| {
-        site.to_owned() + more
-    })
-}
-
-/// Starts a node like [`start_node`], with the configuration that `edit` makes of the default one.
-pub(super) fn start_node_with_config(
-    host: &Host,
-    sandbox: &Sandbox,
-    (cores, processors): (&[usize], usize),
-    (port, fast_path): (&str, &str),
-    edit: impl Fn(&str) -> String,
-) -> anyhow::Result<Process> {
-    let home = sandbox.directory().join("a");
-    if home.exists() {
-        // Remove the previous node's data: its stored configuration would override the file.
-        std::fs::remove_dir_all(&home)?;
-    }
-    std::fs::create_dir_all(&home)?;
-    for file in single::node_files(&home, port, fast_path, processors) {
-        let text = if file.name == "site.conf" {
-            edit(&file.text)
-        } else {
-            file.text
-        };
-        std::fs::write(home.join(file.name), text)?;
-    }
-    let mut command = Command::new(sandbox.current_executable());
-    command
-        .arg("node")
-        .arg("--config")
-        .arg(home.join("node.toml"));
+    directory: &Path,
+    cores: &[usize],
+) -> Result<Instance> {
+    let mut node = router.install(Member::Node(side), host, directory)?;
+    // The stored configuration of an earlier node would override the file.
+    node.delete_data()?;
     // The process inherits the cores from this thread, and each of its threads from it.
     set_affinity(Pid::from_raw(0), cores)?;
-    let node = Process::start(host, "a", command, &home.join("log"));
+    let started = node.start();
     pin_to_core(GENERATOR_CORE)?;
-    Ok(node?)
+    started.map(|()| node)
 }
 
 /// Pins the calling thread, and the threads and processes that it starts later, to `core`.
-pub(super) fn pin_to_core(core: usize) -> anyhow::Result<()> {
+pub(super) fn pin_to_core(core: usize) -> Result<()> {
     set_affinity(Pid::from_raw(0), &[core])
 }
 
 /// Sets the CPU affinity of `thread` to `cores`. ID 0 is the calling thread.
-pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
+pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
         set.set(*core)?;
@@ -310,22 +273,12 @@ pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
     sched_setaffinity(thread, &set).with_context(|| format!("cannot use cores {cores:?}"))
 }
 
-/// Fails if the machine has fewer than two cores.
-pub(super) fn require_two_cpu_cores() -> anyhow::Result<()> {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    ensure!(
-        cores >= 2,
-        "the generator and the node need a core each, and there is only one"
-    );
-    Ok(())
-}
-
 fn measure_slow_path(
     network: &SingleNodeNetwork,
     sessions: &session::EstablishedSessions,
     args: &ForwardingArgs,
     clock: Clock,
-) -> anyhow::Result<SlowPathResult> {
+) -> Result<SlowPathResult> {
     let sink = Sink::start(&network.traffic_sink, sessions)?;
     let generator = Generator::start(&network.traffic_generator, sessions)?;
     std::thread::sleep(WARM_UP_TIME);
@@ -345,7 +298,7 @@ fn measure_slow_path(
     })
 }
 
-fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) -> bool {
+fn slow_path_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) -> Report {
     let SlowPathResult {
         offered_pps,
         forwarded_pps,
@@ -373,31 +326,17 @@ fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) 
         frames_checked.to_string(),
         frames_wrong.to_string(),
     ]);
-    args.table.print(table);
-    println!(
-        "at least {:.0} kpps: {}",
-        TARGET_PPS / 1e3,
-        if pass { "passed" } else { "MISSED" }
+    let (sessions, port) = (
+        args.sessions.first().copied().unwrap_or_default(),
+        port.name(),
     );
-    if args.json {
-        let case = BenchCase {
-            name: format!(
-                "64-byte UDP, {} sessions, source NAT, port {}",
-                args.sessions.first().copied().unwrap_or_default(),
-                port.name()
-            ),
-            ours: Some(forwarded_pps),
-            peer: None,
-            peer_name: "none".to_owned(),
-            ratio: Some(forwarded_pps / TARGET_PPS),
-            bar: format!("ours >= {TARGET_PPS}"),
-            pass: Some(pass),
-            details: json!({ "offered_pps": offered_pps, "compared": frames_checked, "wrong": frames_wrong }),
-        };
-        println!(
-            "{}",
-            json_report("forwarding", "packets/s", &[case], &json!(offered_pps))
-        );
-    }
-    pass
+    let name = format!("64-byte UDP, {sessions} sessions, source NAT, port {port}");
+    let details =
+        json!({ "offered_pps": offered_pps, "compared": frames_checked, "wrong": frames_wrong });
+    let mut case =
+        BenchCase::new(name, forwarded_pps).target(format!("ours >= {TARGET_PPS}"), pass);
+    case.ratio = Some(forwarded_pps / TARGET_PPS);
+    Report::new("packets/s", [case.details(details)])
+        .with_table(table)
+        .with_ceiling(json!(offered_pps))
 }

@@ -13,10 +13,10 @@ use runtime::Clock;
 use types::Instant;
 
 use super::pair::{RouterPair, SessionCounts};
+use crate::runner::{Program, Run};
 use lab::host::{Host, NetChange, UnknownUnicastPolicy};
 use lab::process::Process;
 use lab::progress::Progress;
-use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::ip_prefix;
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
@@ -37,7 +37,7 @@ const KEEPALIVED_STARTUP_DELAY: Duration = Duration::from_millis(1500);
 const MIN_REPLICATED_SESSIONS_PERCENT: u32 = 99;
 
 /// The required programs, each with the Debian package that provides it.
-const REQUIRED_PROGRAMS: [(&str, &str); 5] = [
+pub(super) const KEEPALIVED_PROGRAMS: [Program; 5] = [
     (KEEPALIVED_PROGRAM, "keepalived"),
     ("conntrackd", "conntrackd"),
     ("nft", "nftables"),
@@ -55,13 +55,8 @@ const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"
 #[error("these packages are missing: {0}\ninstall them with: sudo apt-get install {0}")]
 pub(super) struct MissingPackages(String);
 
-/// Fails unless keepalived, conntrackd and the other programs of the Linux baseline are installed.
-pub(super) fn check_installed() -> Result<(), MissingPackages> {
-    check_programs(&REQUIRED_PROGRAMS)
-}
-
 /// Fails unless all `programs` are installed.
-pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), MissingPackages> {
+pub(super) fn check_programs(programs: &[Program]) -> Result<(), MissingPackages> {
     let missing: Vec<_> = programs
         .iter()
         .filter(|(program, _)| find_program(program).is_none())
@@ -90,6 +85,7 @@ pub(super) struct KeepalivedPair {
     /// The number of background sessions for which the routers must have capacity.
     background_sessions: u32,
     clock: Clock,
+    progress: Progress,
     processes: Vec<(Side, Process)>,
     /// The time from which the most recently started router can take over.
     takeover_ready_at: Instant,
@@ -98,20 +94,20 @@ pub(super) struct KeepalivedPair {
 impl KeepalivedPair {
     /// Builds the network, and starts both routers.
     pub(super) fn build(
+        run: &Run<'_>,
         unknown: UnknownUnicastPolicy,
-        sandbox: &Sandbox,
         advertisement_ms: u16,
         background_sessions: u32,
-        clock: Clock,
     ) -> anyhow::Result<Self> {
-        let directory = sandbox.directory().join("peer");
+        let directory = run.sandbox.directory().join("peer");
         let network = PairNetwork::build_with_unknown_unicast(unknown)?;
         let mut peer = Self {
             network,
             directory,
             advertisement_ms,
             background_sessions,
-            clock,
+            clock: run.clock,
+            progress: run.progress.clone(),
             processes: Vec::new(),
             takeover_ready_at: Instant::START,
         };
@@ -259,11 +255,7 @@ impl RouterPair for KeepalivedPair {
         &self.network
     }
 
-    fn wait_until_ready(
-        &mut self,
-        wanted: SessionCounts,
-        progress: &Progress,
-    ) -> anyhow::Result<Side> {
+    fn wait_for_standby(&mut self, wanted: SessionCounts) -> anyhow::Result<Side> {
         let time_limit = wanted.extend_timeout_for_replication(READY_TIMEOUT);
         let deadline = self.clock.now() + time_limit;
         loop {
@@ -287,7 +279,7 @@ impl RouterPair for KeepalivedPair {
                 copied.total(),
                 wanted.total()
             );
-            progress.set_spinner_message(&text);
+            self.progress.set_spinner_message(&text);
             if self.clock.now() >= deadline {
                 let logs = self.processes.iter().map(|(side, process)| {
                     let last = process.log_tail(6);
@@ -427,4 +419,11 @@ pub(super) fn run_for_stdout(
         arguments.join(" ")
     );
     Ok(text.into_owned())
+}
+
+/// The size limit of the kernel's conntrack table (`nf_conntrack_max`).
+pub(crate) fn read_nf_conntrack_max() -> anyhow::Result<u64> {
+    let text = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")
+        .context("the kernel tracks no connections")?;
+    Ok(text.trim().parse()?)
 }

@@ -12,21 +12,21 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::case_without_baseline;
 use super::chain::RouterChain;
 use super::streams::DownloadRunner;
 use crate::fast_path::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
 use crate::peer::{program_path, run_to_completion};
 use crate::report::{BenchCase, median};
-use lab::cluster::{Cluster, Member};
+use lab::cluster::Member;
 use lab::host::Host;
 use lab::observe::ShowClient;
+use lab::site::{Fault, RouterSpec, Site};
+use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::{
     self, FILE_SERVER, FIRST_PATH_ISP_ADDRESS, Hub, NAT_RULES, SvrOptions,
 };
-use lab::topology::{PairNetwork, Side, SiteOptions};
 
 /// How long the servers keep sending after the router has recovered all sessions.
 const SEND_TIME_AFTER_RECOVERY: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl BenchContext<'_> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(options))?;
         self.wait_until("a path", || {
-            Ok(path_status(&chain.branch.observer())? == "up")
+            Ok(path_status(&chain.branch.node()?.show_client())? == "up")
         })?;
         self.shape_to_100_mbit(&chain.sink, "wan0")?;
         let all =
@@ -46,7 +46,7 @@ impl BenchContext<'_> {
         let lost = self.clock.now();
         chain.hub.kill()?;
         chain.hub.start(Some(options))?;
-        let hub = chain.hub.observer();
+        let hub = chain.hub.node()?.show_client();
         self.measure_recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 
@@ -74,10 +74,10 @@ impl BenchContext<'_> {
     pub(super) fn measure_takeover(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
         let (mut branch, _hub, all) = self.start_nat_downloads("takeover", count, options)?;
         let lost = self.clock.now();
-        branch.suspend_and_cut_links(Side::A)?;
+        branch.inject(Side::A, Fault::Halt)?;
         self.measure_recovery(
             ("the other router takes over behind a NAT", options),
-            &branch.show_client(Side::B),
+            &branch.node(Side::B).show_client(),
             (all, count, lost),
         )
     }
@@ -89,46 +89,32 @@ impl BenchContext<'_> {
         name: &str,
         count: u16,
         options: SvrOptions,
-    ) -> Result<(Cluster, Hub, DownloadRunner)> {
+    ) -> Result<(Site, Hub, DownloadRunner)> {
         let options = SvrOptions {
             branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
             ..options
         };
-        let (tandem, directory) = (self.sandbox.current_executable(), self.sandbox.directory());
+        let (tandem, directory) = (self.sandbox.program(), self.sandbox.directory());
         let home = directory
             .join(name)
             .join(options.session_recovery_detection);
-        let timers = SiteOptions {
-            vrrp_interval_ms: 100,
-            ..SiteOptions::default()
-        };
-        let files = |member, home: &_| match member {
-            Member::Node(side) => svr_peers::dual_router_branch_files(side, home, timers, options),
-            Member::Witness => Vec::new(),
-        };
+        let router = RouterSpec::new(tandem).vrrp_interval_ms(100);
         set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
-        let mut branch =
-            Cluster::create_without_starting(PairNetwork::build()?, tandem, &home, files)?;
-        let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
+        let mut branch = svr_peers::dual_router_branch(&router, options).build(&home)?;
+        let mut hub = Hub::build(&branch.network, tandem, &home, options)?;
         let nft = Command::new(program_path("nft")?);
-        run_to_completion(
-            &branch.network().server,
-            "nft",
-            nft,
-            &[NAT_RULES],
-            directory,
-        )?;
+        run_to_completion(&branch.network.server, "nft", nft, &[NAT_RULES], directory)?;
         hub.start()?;
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
             self.wait_until("a router", || {
                 Ok(branch.ha_status(side)?.ready_to_be_active
-                    && path_status(&branch.show_client(side))? == wanted)
+                    && path_status(&branch.node(side).show_client())? == wanted)
             })?;
         }
         self.shape_to_100_mbit(&hub.server, "lan0")?;
         let all = DownloadRunner::start(
-            &branch.network().client,
+            &branch.network.client,
             (&hub.server, FILE_SERVER),
             count,
             self.clock,
@@ -202,13 +188,9 @@ impl BenchContext<'_> {
             "{count} downloads, {what}, {}",
             options.session_recovery_detection
         );
-        Ok(case_without_baseline(
-            name,
-            half,
-            bar,
-            is_in_time && times.len() == count as usize,
-            details,
-        ))
+        Ok(BenchCase::new(name, half)
+            .target(bar, is_in_time && times.len() == count as usize)
+            .details(details))
     }
 }
 

@@ -1,36 +1,29 @@
 //! `tandem lab bench svr`: compares SVR, plain forwarding and a kernel tunnel for one-way UDP through two
-//! routers, on one core shared with the generator. Also measures the cost of forged requests, path failover
+//! routers, on one core shared with the generator. Also measures path failover
 //! time and download recovery after a router loses its state.
 
 mod carrier_loss;
 mod chain;
 mod downloads;
 mod encryption;
-mod forgery;
-mod idle_peers;
 mod path_failure;
 mod streams;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
-use runtime::Clock;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::datagram::Endpoints;
 use super::traffic::{FrameSource, Recirculator};
 use super::{BenchContext, FIRST_CLIENT, final_received_count};
-use crate::forwarding::require_two_cpu_cores;
 use crate::forwarding::session::device_mac;
-use crate::peer::check_programs;
-use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
+use crate::report::{BenchCase, Report};
+use crate::runner::{Benchmark, Program, Run};
 use chain::RouterChain;
-use lab::failure::OutputFormat;
 use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::SvrOptions;
 use path_failure::ProbeSessionPath;
@@ -54,43 +47,30 @@ Examples:
   tandem lab bench svr
   tandem lab bench svr --part path-failure
   tandem lab bench svr --moved 10000 --downloads 100 --json")]
-pub struct SvrArgs {
+pub(crate) struct SvrArgs {
     /// Run only this part. May be repeated.
     #[arg(long, value_enum)]
-    pub part: Vec<SvrBenchPart>,
+    part: Vec<SvrBenchPart>,
     /// Duration of each packet rate measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
-    pub seconds: u8,
+    seconds: u8,
     /// Sessions on the path that fails.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_024..=500_000))]
-    pub moved: u32,
+    moved: u32,
     /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub downloads: u16,
-    /// Peers of the idle hub.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=900))]
-    pub peers: u16,
-    /// Table format.
-    #[arg(long, value_enum, default_value_t)]
-    pub table: TableFormat,
-    /// Print the results as one JSON object on the last line.
-    #[arg(long)]
-    pub json: bool,
+    downloads: u16,
 }
 
 /// A part of the SVR benchmark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum SvrBenchPart {
+pub(crate) enum SvrBenchPart {
     /// Packet rate and first packets, compared with plain forwarding and a kernel tunnel.
     Forwarding,
-    /// Cost of forged metadata requests.
-    Forgery,
     /// Time to move all sessions off a failed path.
     PathFailure,
     /// Interruption of a busy session whose path loses its carrier.
     CarrierLoss,
-    /// CPU time of a hub with many idle peers, which are simulated.
-    IdlePeers,
     /// Time for downloads to resume after a router loses its state.
     Recovery,
     /// Encrypted iperf3, compared with wireguard-go. Runs only if named.
@@ -114,72 +94,59 @@ struct ChainWithGenerator {
     chain: RouterChain,
 }
 
-/// Runs the benchmark. Must be called before the process starts any thread.
-pub(crate) fn run(args: &SvrArgs) -> ExitCode {
-    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        run_benchmark(args, sandbox)
-    })
-}
+impl Benchmark for SvrArgs {
+    fn programs(&self) -> Vec<Program> {
+        let mut programs = vec![("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")];
+        if self.part.contains(&SvrBenchPart::Encryption) {
+            programs.extend([
+                ("ethtool", "ethtool"),
+                ("iperf3", "iperf3"),
+                ("wg", "wireguard-tools"),
+                ("wireguard-go", "wireguard-go"),
+            ]);
+        }
+        programs
+    }
 
-fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
-    require_two_cpu_cores()?;
-    check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
-    let clock = Clock::start();
-    let progress = Progress::new(clock);
-    let bench = BenchContext {
-        sandbox,
-        clock,
-        seconds: args.seconds.into(),
-    };
-    let wants = |part| args.part.is_empty() || args.part.contains(&part);
-    let (mut cases, mut transports) = (Vec::new(), Vec::new());
-    if wants(SvrBenchPart::Forwarding) {
-        progress.print_step("Tandem, plain forwarding");
-        let (plain, _) = bench.measure_tandem(None)?;
-        progress.print_step("Linux, plain and with a tunnel");
-        let [routed, tunnel] = bench.measure_linux()?;
-        progress.print_step("Tandem, between waypoints");
-        let (ours, _) = bench.measure_tandem(Some(SvrOptions::default()))?;
-        cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
-        transports.extend([ours, plain, routed, tunnel]);
+    fn needs_two_cores(&self) -> bool {
+        true
     }
-    if wants(SvrBenchPart::Forgery) {
-        progress.print_step("forged requests for metadata");
-        let (_, mut loaded) = bench.measure_tandem(Some(SvrOptions::default()))?;
-        cases.push(bench.measure_forged_request_flood(&mut loaded)?);
-    }
-    if wants(SvrBenchPart::PathFailure) {
-        cases.extend(bench.measure_path_failures(args.moved, &progress)?);
-    }
-    if wants(SvrBenchPart::CarrierLoss) {
-        progress.print_step("a path loses its carrier");
-        cases.push(bench.measure_carrier_loss()?);
-    }
-    if wants(SvrBenchPart::IdlePeers) {
-        progress.print_step(&format!("a hub with {} idle peers", args.peers));
-        cases.push(bench.measure_idle_peers(args.peers)?);
-    }
-    if wants(SvrBenchPart::Recovery) {
-        for recovery in ["packet-based", "inactivity-based"] {
-            progress.print_step(&format!("a router loses its downloads, {recovery}"));
-            cases.extend(bench.measure_restarts_and_takeover(args.downloads, recovery)?);
+
+    fn measure(&self, run: &Run<'_>) -> Result<Report> {
+        let bench = BenchContext::new(run, self.seconds);
+        let wants = |part| self.part.is_empty() || self.part.contains(&part);
+        let (mut cases, mut transports) = (Vec::new(), Vec::new());
+        if wants(SvrBenchPart::Forwarding) {
+            run.step("Tandem, plain forwarding");
+            let plain = bench.measure_tandem(None)?;
+            run.step("Linux, plain and with a tunnel");
+            let [routed, tunnel] = bench.measure_linux()?;
+            run.step("Tandem, between waypoints");
+            let ours = bench.measure_tandem(Some(SvrOptions::default()))?;
+            cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
+            transports.extend([ours, plain, routed, tunnel]);
         }
-    }
-    if args.part.contains(&SvrBenchPart::Encryption) {
-        progress.print_step("encrypted iperf3: Tandem, then wireguard-go");
-        for has_router_tso in [false, true] {
-            cases.push(bench.encrypted_throughput(has_router_tso)?);
+        if wants(SvrBenchPart::PathFailure) {
+            cases.extend(bench.measure_path_failures(self.moved, &run.progress)?);
         }
+        if wants(SvrBenchPart::CarrierLoss) {
+            run.step("a path loses its carrier");
+            cases.push(bench.measure_carrier_loss()?);
+        }
+        if wants(SvrBenchPart::Recovery) {
+            for recovery in ["packet-based", "inactivity-based"] {
+                run.step(&format!("a router loses its downloads, {recovery}"));
+                cases.extend(bench.measure_restarts_and_takeover(self.downloads, recovery)?);
+            }
+        }
+        if self.part.contains(&SvrBenchPart::Encryption) {
+            run.step("encrypted iperf3: Tandem, then wireguard-go");
+            for has_router_tso in [false, true] {
+                cases.push(bench.encrypted_throughput(has_router_tso)?);
+            }
+        }
+        Ok(Report::new("by case", cases).with_table(results_table(&transports)))
     }
-    progress.clear_spinner();
-    if !transports.is_empty() {
-        args.table.print(results_table(&transports));
-    }
-    let passed = print_verdicts(&cases);
-    if args.json {
-        println!("{}", json_report("svr", "by case", &cases, &Value::Null));
-    }
-    Ok(passed)
 }
 
 fn results_table(transports: &[ForwardingMethodResult]) -> Table {
@@ -211,42 +178,19 @@ fn tunnel_comparison_case(
     let ratio = ours.pps / tunnel.pps;
     let micros =
         |result: &ForwardingMethodResult| result.first_packet_cpu.map(|it| it.as_secs_f64() * 1e6);
-    BenchCase {
-        name: "established sessions".to_owned(),
-        ours: Some(ours.pps),
-        peer: Some(tunnel.pps),
-        peer_name: tunnel.name.to_owned(),
-        ratio: Some(ratio),
-        bar: format!(
-            "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
-            ours.overhead_bytes
-        ),
-        pass: Some(ratio >= 2.5 && ours.overhead_bytes < 0.5),
-        details: json!({
-            "plain_pps": plain.pps, "overhead_bytes": ours.overhead_bytes, "peer_overhead_bytes": tunnel.overhead_bytes,
-            "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
-        }),
-    }
-}
-
-/// Builds a benchmark case that has a target but no baseline for comparison.
-fn case_without_baseline(
-    name: String,
-    ours: f64,
-    target: String,
-    pass: bool,
-    details: Value,
-) -> BenchCase {
-    BenchCase {
-        name,
-        ours: Some(ours),
-        peer: None,
-        peer_name: String::new(),
-        ratio: None,
-        bar: target,
-        pass: Some(pass),
-        details,
-    }
+    let bar = format!(
+        "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
+        ours.overhead_bytes
+    );
+    let pass = ratio >= 2.5 && ours.overhead_bytes < 0.5;
+    let details = json!({
+        "plain_pps": plain.pps, "overhead_bytes": ours.overhead_bytes, "peer_overhead_bytes": tunnel.overhead_bytes,
+        "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
+    });
+    BenchCase::new("established sessions", ours.pps)
+        .against(tunnel.name, tunnel.pps)
+        .target(bar, pass)
+        .details(details)
 }
 
 impl BenchContext<'_> {
@@ -281,10 +225,7 @@ impl BenchContext<'_> {
         ])
     }
 
-    fn measure_tandem(
-        &self,
-        peers: Option<SvrOptions>,
-    ) -> Result<(ForwardingMethodResult, ChainWithGenerator)> {
+    fn measure_tandem(&self, peers: Option<SvrOptions>) -> Result<ForwardingMethodResult> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(peers)?;
         let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
@@ -305,13 +246,10 @@ impl BenchContext<'_> {
         loaded.chain.hub.move_threads_off_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
         let result = self.measure_forwarding_method(name, &mut loaded)?;
-        Ok((
-            ForwardingMethodResult {
-                first_packet_cpu: Some(first),
-                ..result
-            },
-            loaded,
-        ))
+        Ok(ForwardingMethodResult {
+            first_packet_cpu: Some(first),
+            ..result
+        })
     }
 
     /// Measures Linux without a tunnel, which is the upper bound for any tunnel, and with one.
@@ -355,7 +293,10 @@ impl BenchContext<'_> {
 
     /// Sends more packets in the opened sessions until one pass over all of them adds no SVR metadata.
     fn finish_svr_handshakes(&self, loaded: &mut ChainWithGenerator, sessions: u32) -> Result<()> {
-        let (frame_source, branch) = (&mut loaded.frame_source, loaded.chain.branch.observer());
+        let (frame_source, branch) = (
+            &mut loaded.frame_source,
+            loaded.chain.branch.node()?.show_client(),
+        );
         std::thread::sleep(ONE_WAY_FLOW_METADATA_ACK_DELAY);
         frame_source.send_paced(sessions * 2, SLOW_PATH_PPS, self.clock)?;
         self.wait_until("sessions without metadata", || {
