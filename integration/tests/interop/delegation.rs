@@ -3,7 +3,7 @@
 mod site;
 
 use std::io::{ErrorKind, Read as _};
-use std::net::{IpAddr, Ipv6Addr, TcpListener};
+use std::net::{IpAddr, Ipv6Addr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use lab::topology::pair_witness::SERVER;
 use crate::dhcp::programs::wait_for_dns_answer;
 use crate::gateway::local_services::wait_for_output;
 use crate::gateway::run_on_host;
-use crate::providers::ipv6::{Ipv6ProviderOptions, UplinkAddressing};
+use crate::providers::ipv6::{Ipv6Provider, Ipv6ProviderOptions, UplinkAddressing};
 use site::{
     DUAL_STACK, GUEST, INTERNET_HOST, STAFF, Site, address_in, host_in, prefix, wait_for_address,
 };
@@ -30,6 +30,7 @@ use site::{
 pub(crate) const CASES: &[Case] = &[
     case!(hosts_renumber_and_the_guest_vlan_stays_isolated),
     case!(second_uplink_translates_to_its_own_prefix),
+    case!(unanswered_uplink_asks_for_its_prefix_before_the_renewal).mark_as_slow(),
     case!(hosts_follow_a_small_prefix_a_silent_gateway_and_an_expired_lease).mark_as_slow(),
     case!(preferred_uplink_is_avoided_while_it_has_a_router_but_no_prefix).mark_as_slow(),
     case!(subnet_is_changed_and_removed_under_traffic).mark_as_slow(),
@@ -238,6 +239,33 @@ fn second_uplink_translates_to_its_own_prefix(sandbox: &Sandbox) -> Result<()> {
     let active = site.pair.active;
     site.pair.power_off(active)?;
     renumbered.iter_mut().try_for_each(Connection::check)
+}
+
+/// The provider stops routing the old prefix long before its renewal.
+fn unanswered_uplink_asks_for_its_prefix_before_the_renewal(sandbox: &Sandbox) -> Result<()> {
+    let site = Site::start(sandbox, include_str!("delegation/second-uplink.conf"))?;
+    let (isp, options) = (site.isp(), Ipv6ProviderOptions::new(OLD_PREFIX));
+    run_on_host(isp, &format!("ip address add {INTERNET_HOST}/128 dev lo"))?;
+    let mut first = Ipv6Provider::start(isp, "wan0", site.pair.directory(), options)?;
+    let options = Ipv6ProviderOptions {
+        link: prefix(3, 64),
+        ..Ipv6ProviderOptions::new(CABLE_PREFIX)
+    };
+    let _second = site.start_provider(&site.cable, options)?;
+    site.wait_for_addresses(OLD_PREFIX)?;
+    let by_first = listen_tcp(isp, INTERNET_HOST.into())?;
+    let server = by_first.local_addr()?;
+    let _by_second = site.cable.run(|| TcpListener::bind(server))??;
+    Connection::open(&site.guest, server, &by_first)?;
+
+    first.change_prefix(isp, NEW_PREFIX)?;
+    wait::until_true("the router to ask for the new prefix", || {
+        let connect = || TcpStream::connect_timeout(&server, Duration::from_millis(300));
+        drop(site.guest.run(connect)?);
+        Ok(first.grants()?.iter().any(|it| it.prefix == NEW_PREFIX))
+    })?;
+    site.wait_for_addresses(NEW_PREFIX)?;
+    site.connect_to_internet(isp, NEW_PREFIX).map(drop)
 }
 
 fn preferred_uplink_is_avoided_while_it_has_a_router_but_no_prefix(

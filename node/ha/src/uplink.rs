@@ -193,6 +193,12 @@ impl UplinkJudge {
         }
     }
 
+    /// Discards the verdict on `hop`, its evidence and its hold-down. Samples of `hop` count again after the next
+    /// [`Self::update`].
+    pub fn forget(&mut self, hop: Hop) {
+        self.uplinks.remove(&hop);
+    }
+
     /// The next hops that are not working.
     pub fn failures(&self) -> impl Iterator<Item = (Hop, State)> {
         let states = self.uplinks.iter().map(|(hop, it)| (*hop, it.state));

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use ::dhcp::{ClientNetwork, UplinkHealth};
 use nix::net::if_::if_nametoindex;
-use types::Giid;
+use types::{Giid, Hop};
 use wire::arp::HostAddresses;
 
 use super::arp::ArpSocket;
@@ -16,7 +16,11 @@ impl ClientNetwork for DhcpDataPlane {
     }
 
     fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth {
-        self.routing.get().uplink_health(interface, gateway)
+        let neighbor = gateway.unwrap_or(Ipv4Addr::UNSPECIFIED).into();
+        self.routing.get().uplink_health(Hop {
+            interface,
+            neighbor,
+        })
     }
 
     fn listen_for_arp(&mut self, is_needed: bool) {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::valid::Node;
+use config::valid::{NetworkInterface, Node};
 use forwarding::{NextHopLiveness, UplinkTrial};
 use ha::uplink::{Condition, Sample, State, Trial, UplinkJudge};
+use ipnet::IpNet;
 use plan::interfaces_without_tunnels;
 use plan::routes::ConfiguredRouting;
 use session::table::{ObservedUplinks, UplinkSample, destination_of};
@@ -19,6 +20,8 @@ use super::peer_failures::gateway_id;
 #[derive(Default)]
 pub(super) struct UnansweredUplinks {
     observed: ObservedUplinks,
+    /// The [`sources_of`] each observed next hop.
+    sources: BTreeSet<(Hop, IpNet)>,
     /// The next hops that configured probes judge instead.
     probed: BTreeSet<Hop>,
     judge: UplinkJudge,
@@ -40,6 +43,15 @@ impl UnansweredUplinks {
             (is_uplink && !hop.is_awaiting_route()).then(|| (hop, interface.subnets().collect()))
         });
         (self.observed, self.probed) = (uplinks.collect(), probed);
+        let hops = self.observed.keys();
+        let sources =
+            hops.filter_map(|hop| Some(sources_of(*hop, interfaces.get(&hop.interface)?)));
+        let sources: BTreeSet<_> = sources.flatten().collect();
+        // A provider that renumbers a site drops its old addresses first. That silence says nothing about the new ones.
+        for (hop, _) in sources.difference(&self.sources) {
+            self.judge.forget(*hop);
+        }
+        self.sources = sources;
     }
 
     /// Judges the uplinks, and adds the result to `next`, which has the state of links and gateways.
@@ -137,6 +149,16 @@ impl UnansweredUplinks {
     }
 }
 
+/// The addresses and the delegated prefix of `uplink` from which sessions through `hop` can come.
+fn sources_of(hop: Hop, uplink: &NetworkInterface) -> impl Iterator<Item = (Hop, IpNet)> {
+    let addresses = uplink.addresses.iter().map(|it| it.interface.ip.into());
+    let prefix = uplink.ipv6_lease.as_ref().and_then(|it| it.prefix);
+    addresses
+        .chain(prefix.map(IpNet::V6))
+        .filter(move |it| it.addr().is_ipv4() == hop.neighbor.is_ipv4())
+        .map(move |it| (hop, it))
+}
+
 /// Both nodes must use the same formula, so it must not change.
 fn failure_id(hop: Hop, state: State) -> u64 {
     splitmix64(gateway_id(hop) ^ u64::from(state == State::Left))
@@ -149,5 +171,81 @@ fn judged_sample(sample: &UplinkSample) -> Sample {
         destination: destination_of(&sample.key),
         evidence: sample.evidence,
         at: sample.at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config::valid::{Ipv6Lease, LeasedAddress, UplinkLeases};
+
+    use super::*;
+
+    const UPLINK: &str = "\
+config authority name lab
+config authority router pair node a device-interface wan
+    interface-name wan0
+    network-interface wan global-id 2
+    network-interface wan dhcp v4
+    network-interface wan ipv6-client enabled true
+exit
+";
+    const WAN: Giid = Giid(2);
+
+    /// The IPv4 address, the IPv6 address and the delegated prefix of the uplink.
+    type Assigned = (&'static str, &'static str, Option<&'static str>);
+
+    fn hops() -> [Hop; 2] {
+        ["203.0.113.1", "fe80::1"].map(|it| Hop {
+            interface: WAN,
+            neighbor: it.parse().unwrap(),
+        })
+    }
+
+    fn assign(uplinks: &mut UnansweredUplinks, (ipv4, ipv6, prefix): Assigned) {
+        let ipv4 = LeasedAddress {
+            address: ipv4.parse().unwrap(),
+            ..LeasedAddress::default()
+        };
+        let ipv6 = Ipv6Lease {
+            link_local: "fe80::2".parse().unwrap(),
+            router: "fe80::1".parse().ok(),
+            addresses: vec![ipv6.parse().unwrap()],
+            prefix: prefix.map(|it| it.parse().unwrap()),
+            stale_prefixes: Vec::new(),
+            resolvers: Vec::new(),
+            mtu: None,
+        };
+        let leases = UplinkLeases {
+            dhcp: [(WAN, ipv4)].into(),
+            ipv6: [(WAN, ipv6)].into(),
+            ..UplinkLeases::default()
+        };
+        let leased = config::check(UPLINK).unwrap().with_uplinks("pair", &leases);
+        let defaults = hops().into_iter().map(|it| (it, true));
+        uplinks.configure(&leased.routers()[0].nodes[0], defaults, BTreeSet::new());
+    }
+
+    #[test]
+    fn new_address_or_prefix_ends_the_verdict_in_its_family() {
+        let (ipv4, ipv6) = ("203.0.113.7/24", "2001:db8:2::7/64");
+        let prefix = Some("2001:db8:100::/56");
+        for (next, stays_left) in [
+            ((ipv4, ipv6, prefix), [true, true]),
+            ((ipv4, ipv6, None), [true, true]),
+            ((ipv4, ipv6, Some("2001:db8:200::/56")), [true, false]),
+            ((ipv4, "2001:db8:2::8/64", prefix), [true, false]),
+            (("203.0.113.8/24", ipv6, prefix), [false, true]),
+        ] {
+            let mut uplinks = UnansweredUplinks::default();
+            let all = |condition| hops().map(|it| (it, condition)).into();
+            let now = Instant::START;
+            assign(&mut uplinks, (ipv4, ipv6, prefix));
+            let left = Condition::OnPeer(State::Left);
+            uplinks.judge.update(&all(left), now);
+            assign(&mut uplinks, next);
+            uplinks.judge.update(&all(Condition::Reachable), now);
+            let is_left = |hop| uplinks.judge.failures().any(|it| it == (hop, State::Left));
+            assert_eq!(hops().map(is_left), stays_left, "{next:?}");
+        }
     }
 }

@@ -1,25 +1,19 @@
-//! Tells a DHCP client whether its uplink works, from the state of the gateways and service paths.
-
-use std::net::Ipv4Addr;
+//! Tells a DHCP or IPv6 client whether its uplink works, from the state of the gateways and service paths.
 
 use ::dhcp::UplinkHealth;
-use types::{Giid, Hop};
+use types::Hop;
 
 use super::RoutingSnapshot;
 use super::service_paths::PathFault;
 
 impl RoutingSnapshot {
-    /// The IPv4 state of the uplink `interface`, whose lease names `gateway`.
-    pub(crate) fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth {
-        let hop = gateway.map(|it| Hop {
-            interface,
-            neighbor: it.into(),
-        });
-        let is_here = |hop: Hop| hop.interface == interface && hop.neighbor.is_ipv4();
-        let mut paths = self.service_paths.iter();
-        if hop.is_some_and(|it| self.routing.next_hops.dead_gateways.contains(&it)) {
+    /// The state of an uplink in the address family of `gateway`, whose address is unspecified if the lease names none.
+    pub(crate) fn uplink_health(&self, gateway: Hop) -> UplinkHealth {
+        let is_here = |hop: Hop| hop.without_neighbor() == gateway.without_neighbor();
+        let (next_hops, mut paths) = (&self.routing.next_hops, self.service_paths.iter());
+        if next_hops.dead_gateways.contains(&gateway) {
             UplinkHealth::GatewayDown
-        } else if hop.is_some_and(|it| self.routing.next_hops.unanswered_uplinks.contains(&it))
+        } else if next_hops.unanswered_uplinks.contains(&gateway)
             || paths
                 .any(|it| it.fault == Some(PathFault::ProbeFailed) && it.hop.is_some_and(is_here))
         {

@@ -22,8 +22,8 @@ use super::{Snapshots, UpcomingConfig};
 use crate::routing::RoutingSnapshot;
 
 const LINK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which an IPv6 client verifies its lease while its router fails the gateway probes.
-const DEAD_ROUTER_VERIFICATION_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which an IPv6 client verifies its lease while its uplink fails.
+const LEASE_VERIFICATION_INTERVAL: Duration = Duration::from_secs(10);
 /// Clients that were closed for a configuration start again after this time, if that configuration is not applied.
 const CLOSED_CLIENT_RESTART_DELAY: Duration = Duration::from_secs(5);
 
@@ -197,7 +197,7 @@ impl UplinksActor {
                 dial_hold: DialHold::default(),
                 had_link: true,
                 pppoe_packets: None,
-                next_verification_at: now + DEAD_ROUTER_VERIFICATION_INTERVAL,
+                next_verification_at: now + LEASE_VERIFICATION_INTERVAL,
                 restart_at: None,
             });
             if uplink.clients.plan() != plan {
@@ -279,7 +279,7 @@ impl UplinksActor {
     }
 
     /// Tells the PPPoE clients of received packets. Makes the clients verify their state when a link returns, and while
-    /// an IPv6 router is dead.
+    /// an uplink fails in IPv6, because the provider may have withdrawn the prefix.
     fn check_links(&mut self, now: Instant) {
         let leases = self.snapshots.leases.get();
         for (&interface, uplink) in &mut self.active {
@@ -307,18 +307,10 @@ impl UplinksActor {
                 interface,
                 neighbor: it.into(),
             });
-            if has_returned
-                || now >= uplink.next_verification_at
-                    && hop.is_some_and(|it| {
-                        self.routing
-                            .get()
-                            .routing
-                            .next_hops
-                            .dead_gateways
-                            .contains(&it)
-                    })
-            {
-                uplink.next_verification_at = now + DEAD_ROUTER_VERIFICATION_INTERVAL;
+            let is_failing =
+                |it| self.routing.get().uplink_health(it) != ::dhcp::UplinkHealth::Working;
+            if has_returned || now >= uplink.next_verification_at && hop.is_some_and(is_failing) {
+                uplink.next_verification_at = now + LEASE_VERIFICATION_INTERVAL;
                 uplink.clients.handle_ipv6(ipv6_client::Event::LinkUp, now);
             }
         }
