@@ -25,6 +25,7 @@ use features::routing::StoredTunnelNetworks;
 use features::sessions::divergence::DivergenceMonitor;
 use ops::BackendSlot;
 use plan::forwarding::DataPlaneProcessSettings;
+use plan::incremental::IncrementalCompiler;
 use plan::redundancy::GroupAssignment;
 use raft::Cluster;
 use raft_state::ControlState;
@@ -74,11 +75,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         removed = removal.wait_for_removal() => return Err(removed.into()),
         end = subsystem.next_task_exit() => return shutdown::task_exit_error(end),
     };
-    for problem in bootstrap.mismatches_with_config(&running.valid) {
+    for problem in bootstrap.mismatches_with_config(running.valid.committed()) {
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
-    features::local_services::recreate_links_to_linux(&running.valid, &site).await;
+    features::local_services::recreate_links_to_linux(running.valid.committed(), &site).await;
     let (records, ends) = MonitoringStores::new();
     let (parts, peer_handlers) = start_subsystems(
         bootstrap,
@@ -177,13 +178,14 @@ fn start_subsystems(
 ) -> anyhow::Result<(Api, PeerHandlers)> {
     let (packets, packet_events) = mailbox(features::sessions::EVENT_QUEUE_CAPACITY);
     let process = data_plane_process_params(bootstrap, &cluster);
-    let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
+    let address_sets = AddressSets::load(&bootstrap.data_directory, running.valid.committed());
     running.fetched_addresses = address_sets.fetched_addresses();
     let (router, node) = identity.find_router_and_node(&running.valid)?;
     let gates = GroupEpochGates::new_closed(router.redundancy_groups.len());
     let group_assignment = GroupAssignment::of(router, node);
-    let policy = (&*running.valid, &*running.fetched_addresses);
-    let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
+    let planned =
+        IncrementalCompiler::new(process, &group_assignment, &identity.router, &identity.node)
+            .compile(&running.valid, &running.fetched_addresses)?;
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
     let tunnel_networks = StoredTunnelNetworks::load(&bootstrap.data_directory, clock);
     data_plane

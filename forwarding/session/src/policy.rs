@@ -26,7 +26,7 @@ mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use ipnet::IpNet;
 use types::{DropReason, Endpoint, FlowKey, Giid, Name, Protocol};
@@ -155,7 +155,7 @@ pub struct AllowVerdict<'a> {
 /// The compiled services, tenants, timeouts, NAT rules and firewall rules by which first packets are evaluated.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    services: Services,
+    services: Arc<Services>,
     denying_services: DenyingServices,
     tenants: Tenants,
     session_types: Vec<SessionTypeTimeoutsInput>,
@@ -164,7 +164,7 @@ pub struct Policy {
     source_nat_rules: NatRuleList<SourceNatAction>,
     redirect_rules: NatRuleList<RedirectAction>,
     destination_nat_rules: NatRuleList<DestinationNatAction>,
-    firewall: Firewall,
+    firewall: Arc<Firewall>,
     stale_addresses: RangeSet,
     names_hosts: bool,
 }
@@ -176,7 +176,7 @@ impl Policy {
         denying_services.add(&input.services, true);
         Self {
             denying_services,
-            services: Services::new(input.services),
+            services: Arc::new(Services::new(input.services)),
             tenants: Tenants::new(&input.tenants),
             session_types: input.session_types,
             defaults: input.default_timeouts,
@@ -184,7 +184,7 @@ impl Policy {
             source_nat_rules: NatRuleList::default(),
             redirect_rules: NatRuleList::default(),
             destination_nat_rules: NatRuleList::default(),
-            firewall: Firewall::default(),
+            firewall: Arc::default(),
             stale_addresses: RangeSet::default(),
             names_hosts: false,
         }
@@ -220,7 +220,7 @@ impl Policy {
     /// Adds the peers of the services that choose them by destination, or that also have local routes.
     #[must_use]
     pub fn with_peer_routes(mut self, by_service: BTreeMap<Name, PeerRoutes>) -> Self {
-        self.services.set_peer_routes(by_service);
+        Arc::make_mut(&mut self.services).set_peer_routes(by_service);
         self
     }
 
@@ -265,7 +265,23 @@ impl Policy {
     /// Adds the ordered firewall rules.
     #[must_use]
     pub fn with_firewall(self, firewall: Firewall) -> Self {
-        Self { firewall, ..self }
+        Self {
+            firewall: Arc::new(firewall),
+            ..self
+        }
+    }
+
+    /// Takes the firewall rules and the ordered NAT rules from `other`.
+    #[must_use]
+    pub fn with_rules_of(self, other: &Self) -> Self {
+        Self {
+            source_nat_rules: other.source_nat_rules.clone(),
+            redirect_rules: other.redirect_rules.clone(),
+            destination_nat_rules: other.destination_nat_rules.clone(),
+            firewall: Arc::clone(&other.firewall),
+            names_hosts: other.names_hosts,
+            ..self
+        }
     }
 
     /// Adds the addresses that a provider has stopped delegating to this router.
@@ -283,7 +299,7 @@ impl Policy {
     }
 
     /// The ordered firewall rules.
-    pub const fn firewall(&self) -> &Firewall {
+    pub fn firewall(&self) -> &Firewall {
         &self.firewall
     }
 

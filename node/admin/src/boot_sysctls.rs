@@ -192,9 +192,7 @@ impl Actor for PortCloser {
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         let running = self.running.get_and_mark_seen();
-        let located = self
-            .site
-            .find_router_and_node(&running.config_without_leases);
+        let located = self.site.find_router_and_node(running.valid.committed());
         let nodes = located.into_iter().map(|(_, node)| node);
         let configured: BTreeSet<_> = nodes.flat_map(data_plane_devices).collect();
         let mut wanted = std::mem::take(&mut self.unrecorded);

@@ -4,7 +4,7 @@
 //! so callers look it up on each use or wait for a change.
 
 use config::bootstrap::Bootstrap;
-use config::valid::{Node, Router, Valid};
+use config::valid::{Node, Router};
 use plan::{NotConfigured, find_router_and_node};
 use raft::{GroupStatus, Member, MemberKind, MemberListSnapshot, MemberRole};
 use runtime::watch;
@@ -45,7 +45,7 @@ impl NodeIdentity {
 
     pub fn find_router_and_node<'a>(
         &self,
-        valid: &'a Valid,
+        valid: &'a impl plan::Routers,
     ) -> Result<(&'a Router, &'a Node), NotConfigured> {
         find_router_and_node(valid, &self.router, &self.node)
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use config::Valid;
 use config::bootstrap::Bootstrap;
+use plan::Operational;
 use raft::Cluster;
 use runtime::{Clock, watch};
 use types::Giid;
@@ -40,7 +40,7 @@ impl NodeContext {
             .with(control.watch_members())
     }
 
-    pub fn valid_config(&self) -> Arc<Valid> {
+    pub fn valid_config(&self) -> Arc<Operational> {
         Arc::clone(&self.running_config.get().valid)
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use config::Valid;
+use plan::Operational;
 use plan::firewall::FetchedAddresses;
 use raft_state::{ClusterGeneration, ConfigRecord, ControlState};
 use types::Revision;
@@ -20,12 +20,11 @@ pub struct RunningConfig {
     /// The revision that this node has rolled back locally for lack of confirmation, until the cluster commits the
     /// rollback.
     pub locally_rolled_back_revision: Option<Revision>,
-    pub config_without_leases: Arc<Valid>,
     pub leases: config::valid::UplinkLeases,
     /// The addresses from the host names and URLs of address-sets.
     pub fetched_addresses: Arc<FetchedAddresses>,
-    /// The validated configuration with the uplinks' leases added, which the node's tasks use.
-    pub valid: Arc<Valid>,
+    /// The validated configuration, and this router with `leases`.
+    pub valid: Arc<Operational>,
 }
 
 impl RunningConfig {

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::schema::firewall::MAX_SET_NESTING_DEPTH;
-use config::valid::{AddressMatch, Firewall, FlowConditions, Negatable, Router};
-use ipnet::IpNet;
+use config::valid::{AddressMatch, Firewall, FlowConditions, Negatable};
 use session::policy::{
     DynamicAddresses, FieldCondition, FlowMatch, HostMacs, RangeSet, WhileListIsMissing,
 };
@@ -46,12 +45,10 @@ pub(super) struct DynamicSets<'a> {
 
 impl<'a> DynamicSets<'a> {
     /// `missing` names the address-sets whose own list or host names have not been fetched.
-    pub(super) fn new(firewall: &'a Firewall, router: &Router, missing: &[&'a Name]) -> Self {
+    pub(super) fn new(firewall: &'a Firewall, resolvers: RangeSet, missing: &[&'a Name]) -> Self {
         let mut sets = Self {
             by_name: BTreeMap::new(),
-            resolvers: RangeSet::of_prefixes(
-                router.upstream_dns_servers.iter().copied().map(IpNet::from),
-            ),
+            resolvers,
         };
         for host in &firewall.hosts {
             let own = sets.by_name.entry(&host.name).or_default();

@@ -26,6 +26,7 @@ pub fn host_name_key(name: &str) -> Name {
     tunnel_hosts::set_name(name)
 }
 
+#[derive(Eq, PartialEq)]
 pub(super) struct FetchedMembers {
     pub(super) parts: Vec<Arc<RangeSet>>,
     /// Whether the node lacks the set's list, or has an answer for none of its host names.

@@ -10,6 +10,7 @@ use config::valid::{
     AddressMatch, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Negatable, Node,
     PortMatch, RateLimitScope, Router, RuleAction, SubnetReference,
 };
+use ipnet::IpNet;
 use session::policy::{
     self as to, FieldCondition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
     interface_key, match_values_of_protocol, prefix_ranges, transport_key,
@@ -17,6 +18,7 @@ use session::policy::{
 use types::{Name, Protocol};
 
 use super::dynamic_addresses::DynamicSets;
+use super::fetched::{FetchedMembers, members_of};
 use super::negation::SetFamilies;
 use super::redundancy::GroupAssignment;
 
@@ -34,11 +36,49 @@ pub(super) const MAX_SHARED_MEMBERS: usize = 8;
 /// The union of these range sets.
 type Parts = Vec<Arc<RangeSet>>;
 
+/// Everything that the firewall and NAT rules take from leases and fetched address-sets.
+#[derive(Eq, PartialEq)]
+pub(crate) struct RuleInputs {
+    /// The router's own addresses, on both nodes.
+    router_addresses: Arc<RangeSet>,
+    subnets_by_interface: BTreeMap<Name, Vec<IpNet>>,
+    members_by_set: BTreeMap<Name, FetchedMembers>,
+    /// The addresses that the policy analysis gives to hosts.
+    host_placeholders: BTreeMap<Name, Arc<RangeSet>>,
+    /// The router's resolvers while a list is missing, and otherwise none.
+    resolvers: RangeSet,
+}
+
+impl RuleInputs {
+    pub(crate) fn new(firewall: &Firewall, router: &Router, fetched: &FetchedAddresses) -> Self {
+        let mut subnets_by_interface = BTreeMap::<_, Vec<_>>::new();
+        for interface in router.all_interfaces() {
+            let subnets = subnets_by_interface.entry(interface.name.clone());
+            subnets.or_default().extend(interface.subnets());
+        }
+        let sets = firewall.address_sets.iter();
+        let members_by_set: BTreeMap<_, _> = sets
+            .map(|it| (it.name.clone(), members_of(it, fetched)))
+            .collect();
+        let lacks_list = members_by_set.values().any(|it| it.is_missing);
+        let resolvers = router.upstream_dns_servers.iter().filter(|_| lacks_list);
+        let hosts = firewall.hosts.iter();
+        Self {
+            router_addresses: Arc::new(own_addresses(router)),
+            subnets_by_interface,
+            members_by_set,
+            host_placeholders: hosts
+                .filter_map(|it| Some((it.name.clone(), Arc::clone(fetched.get(&it.name)?))))
+                .collect(),
+            resolvers: RangeSet::of_prefixes(resolvers.copied().map(IpNet::from)),
+        }
+    }
+}
+
 /// Compiles firewall rules, resolving the set and interface names in their conditions.
 pub struct FirewallCompiler<'a> {
     router: &'a Router,
-    /// The router's own addresses, on both nodes.
-    router_addresses: Arc<RangeSet>,
+    inputs: Arc<RuleInputs>,
     /// The configured and the fetched parts of each address-set. A fetched list is never copied.
     address_sets: BTreeMap<&'a Name, [Parts; 2]>,
     port_sets: BTreeMap<&'a Name, Parts>,
@@ -54,17 +94,26 @@ pub struct FirewallCompiler<'a> {
 
 impl<'a> FirewallCompiler<'a> {
     pub fn new(firewall: &'a Firewall, router: &'a Router, fetched: &FetchedAddresses) -> Self {
-        let sets = firewall.address_sets.iter();
-        let members: BTreeMap<_, _> = sets
-            .map(|it| (&it.name, super::fetched::members_of(it, fetched)))
+        let inputs = RuleInputs::new(firewall, router, fetched);
+        Self::with_inputs(firewall, router, &Arc::new(inputs))
+    }
+
+    /// Reads only configured values from `router`, so that equal `inputs` give equal rules.
+    pub(crate) fn with_inputs(
+        firewall: &'a Firewall,
+        router: &'a Router,
+        inputs: &Arc<RuleInputs>,
+    ) -> Self {
+        let members = &inputs.members_by_set;
+        let names = firewall.address_sets.iter().map(|it| &it.name);
+        let missing: Vec<_> = names
+            .filter(|name| members.get(*name).is_some_and(|it| it.is_missing))
             .collect();
-        let missing = members.iter().filter(|(_, it)| it.is_missing);
-        let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
         let mut compiler = Self {
             families: SetFamilies::new(firewall),
             router,
-            dynamic_sets: DynamicSets::new(firewall, router, &missing),
-            router_addresses: Arc::new(own_addresses(router)),
+            dynamic_sets: DynamicSets::new(firewall, inputs.resolvers.clone(), &missing),
+            inputs: Arc::clone(inputs),
             address_sets: BTreeMap::new(),
             port_sets: BTreeMap::new(),
             transports_of_ports: RefCell::default(),
@@ -80,7 +129,7 @@ impl<'a> FirewallCompiler<'a> {
         }
         for host in &firewall.hosts {
             let reserved = RangeSet::of_prefixes(host.reservation.map(Into::into));
-            let placeholders = fetched.get(&host.name).cloned();
+            let placeholders = inputs.host_placeholders.get(&host.name).cloned();
             let parts = [Arc::new(reserved)].into_iter().chain(placeholders);
             compiler
                 .address_sets
@@ -182,7 +231,7 @@ impl<'a> FirewallCompiler<'a> {
             has_public_address |= *value != AddressMatch::Router || !ports.include.is_empty();
             let sets = self.resolve_addresses(value);
             let is_own = |set: &Arc<RangeSet>| {
-                let own = &self.router_addresses;
+                let own = &self.inputs.router_addresses;
                 Arc::ptr_eq(set, own) || set.ranges().iter().all(|it| own.contains_range(*it))
             };
             if sets.iter().all(is_own) {
@@ -274,7 +323,10 @@ impl<'a> FirewallCompiler<'a> {
                 None => single_range_set([]),
             },
             AddressMatch::Subnets(reference) => {
-                let resolve = || RangeSet::of_prefixes(self.router.resolve_subnet(reference));
+                let subnets = self.inputs.subnets_by_interface.get(&reference.interface);
+                let subnets = subnets.into_iter().flatten();
+                let resolve =
+                    || RangeSet::of_prefixes(subnets.filter_map(|it| reference.select_from(*it)));
                 let mut known = self.subnets.borrow_mut();
                 let set = known.entry(reference.clone());
                 let set = set.or_insert_with(|| Arc::new(resolve()));
@@ -283,7 +335,7 @@ impl<'a> FirewallCompiler<'a> {
                 }
                 vec![Arc::clone(set)]
             }
-            AddressMatch::Router => vec![Arc::clone(&self.router_addresses)],
+            AddressMatch::Router => vec![Arc::clone(&self.inputs.router_addresses)],
         }
     }
 

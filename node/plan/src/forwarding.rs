@@ -12,7 +12,7 @@ use forwarding::{Encapsulation, FastPathPreference, InterfacePlan, Plan, PortKin
 use routing::UnresolvedRoute;
 use types::{GroupId, InterfaceAddress, NodeId};
 
-use super::firewall::FetchedAddresses;
+use super::firewall::{FetchedAddresses, RuleInputs};
 use super::redundancy::GroupAssignment;
 use super::{is_link_local, peers, policy, routes};
 
@@ -48,16 +48,97 @@ impl DataPlaneProcessSettings {
         socket_kind: PacketSocketSetting::Raw,
         fast_path: BpfFastPathSetting::Off,
     };
+
+    const fn port_kind(self) -> PortKind {
+        match self.socket_kind {
+            PacketSocketSetting::Raw => PortKind::Raw,
+            PacketSocketSetting::Pnet => PortKind::Pnet,
+        }
+    }
+
+    const fn fast_path_preference(self) -> Option<FastPathPreference> {
+        match self.fast_path {
+            BpfFastPathSetting::Auto => Some(FastPathPreference::Auto),
+            BpfFastPathSetting::Xdp => Some(FastPathPreference::Xdp),
+            BpfFastPathSetting::Tc => Some(FastPathPreference::Tc),
+            BpfFastPathSetting::Untagged => Some(FastPathPreference::Untagged),
+            BpfFastPathSetting::Off => None,
+        }
+    }
 }
 
-/// Compiles the data-plane plan. Also returns the static routes that could not be resolved into its FIB.
-pub fn compile(
-    (process, grouping): (DataPlaneProcessSettings, &GroupAssignment),
-    (valid, fetched): (&Valid, &FetchedAddresses),
-    router: &Router,
-    node: &Node,
+/// The parts of an earlier plan whose inputs have not changed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct UnchangedParts<'a> {
+    /// The plan, if the router has the same leases.
+    pub(crate) network: Option<&'a Plan>,
+    pub(crate) peers: Option<&'a Arc<svr::Plan>>,
+    /// The policy, if the [`RuleInputs`] are the same.
+    pub(crate) rules: Option<&'a session::Policy>,
+}
+
+/// Everything that a data-plane plan is compiled from.
+#[derive(Clone, Copy)]
+pub struct PlanInputs<'a> {
+    pub process: DataPlaneProcessSettings,
+    pub grouping: &'a GroupAssignment,
+    pub committed: &'a Valid,
+    /// A router of `committed`, with its leases.
+    pub router: &'a Router,
+    /// A node of `router`.
+    pub node: &'a Node,
+    pub fetched: &'a FetchedAddresses,
+}
+
+impl PlanInputs<'_> {
+    /// Compiles the whole plan. Also returns the static routes that could not be resolved into its FIB.
+    pub fn compile(self) -> (Plan, Vec<UnresolvedRoute>) {
+        self.compile_except(UnchangedParts::default(), &self.rule_inputs())
+    }
+
+    pub(crate) fn rule_inputs(self) -> Arc<RuleInputs> {
+        let firewall = &self.committed.authority().firewall;
+        Arc::new(RuleInputs::new(firewall, self.router, self.fetched))
+    }
+
+    pub(crate) fn compile_except(
+        self,
+        unchanged: UnchangedParts<'_>,
+        rule_inputs: &Arc<RuleInputs>,
+    ) -> (Plan, Vec<UnresolvedRoute>) {
+        let (mut plan, unresolved) = match unchanged.network {
+            Some(plan) => (plan.clone(), Vec::new()),
+            None => compile_network(self, unchanged.peers),
+        };
+        let services = Arc::unwrap_or_clone(plan.policy);
+        let firewall = &self.committed.authority().firewall;
+        plan.policy = Arc::new(match unchanged.rules {
+            Some(rules) => services.with_rules_of(rules),
+            None => policy::with_rules(services, firewall, self.router, rule_inputs),
+        });
+        let outer_link =
+            |it| super::tunnels::outer_link(it, self.node, self.grouping, self.fetched);
+        plan.interfaces.retain(|it| it.outer_link_of.is_none());
+        plan.interfaces
+            .extend(self.router.tunnels.iter().map(outer_link));
+        (plan, unresolved)
+    }
+}
+
+/// Compiles the parts that need no fetched address-set: all but the rules and the outer links of tunnels.
+fn compile_network(
+    inputs: PlanInputs<'_>,
+    unchanged_peers: Option<&Arc<svr::Plan>>,
 ) -> (Plan, Vec<UnresolvedRoute>) {
-    let authority = valid.authority();
+    let PlanInputs {
+        process,
+        grouping,
+        committed,
+        router,
+        node,
+        ..
+    } = inputs;
+    let authority = committed.authority();
     let mut computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
     // The subnet of a disabled port must not follow a shorter route, such as one through a tunnel.
     for (_, subnet) in &router.disabled_inner_subnets {
@@ -67,28 +148,22 @@ pub fn compile(
         }
     }
     let mut interfaces = interfaces_with_link_local(router, node, grouping);
-    let site_networks = super::site_networks::Site::new(valid, router).compile(&mut interfaces);
+    let site_networks = super::site_networks::Site::new(committed, router).compile(&mut interfaces);
     let mut plan = Plan {
         node: process.node,
         seed: process.random_seed,
         workers: worker_count(node.session_processor_count, process.cores),
-        port_kind: match process.socket_kind {
-            PacketSocketSetting::Raw => PortKind::Raw,
-            PacketSocketSetting::Pnet => PortKind::Pnet,
-        },
-        fast_path_preference: match process.fast_path {
-            BpfFastPathSetting::Auto => Some(FastPathPreference::Auto),
-            BpfFastPathSetting::Xdp => Some(FastPathPreference::Xdp),
-            BpfFastPathSetting::Tc => Some(FastPathPreference::Tc),
-            BpfFastPathSetting::Untagged => Some(FastPathPreference::Untagged),
-            BpfFastPathSetting::Off => None,
-        },
+        port_kind: process.port_kind(),
+        fast_path_preference: process.fast_path_preference(),
         interfaces,
         disabled_devices: node.disabled_linux_devices.clone(),
-        policy: Arc::new(policy::compile((authority, fetched), router, node)),
+        policy: Arc::new(policy::compile_services(authority, router, node)),
         client_scope: Arc::new(super::clients::client_scope(router, &computed.fib)),
         fib: Arc::new(computed.fib),
-        svr_peers: Arc::new(peers::compile(authority, router, node)),
+        svr_peers: unchanged_peers.map_or_else(
+            || Arc::new(peers::compile(authority, router, node)),
+            Arc::clone,
+        ),
         site_networks: Arc::new(site_networks),
         limits: router.session_limits,
     };
@@ -101,9 +176,6 @@ pub fn compile(
                 .push(types::MacAddr::MULTICAST_WILDCARD);
         }
     }
-    let outer_link = |it| super::tunnels::outer_link(it, node, grouping, fetched);
-    plan.interfaces
-        .extend(router.tunnels.iter().map(outer_link));
     (plan, computed.unresolved)
 }
 

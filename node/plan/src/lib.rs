@@ -11,7 +11,8 @@
 //! ```
 //!
 //! A `Valid` has passed every rule, so the compilers do not validate again. The schema allows only what a
-//! plan can express.
+//! plan can express. Leases and fetched address-sets are further inputs: [`Operational`] holds the router with its
+//! leases, and [`incremental`] recompiles the parts of the data-plane plan that a change of either affects.
 
 #![expect(missing_docs, reason = "only the node uses these items")]
 
@@ -23,12 +24,14 @@ pub mod fetched;
 pub mod firewall;
 pub mod forwarding;
 pub mod host_services;
+pub mod incremental;
 pub mod management;
 pub mod mdns;
 pub mod multicast;
 pub mod nat;
 pub mod negation;
 pub mod neighbors;
+mod operational;
 mod peer_trust;
 pub mod peers;
 pub mod policy;
@@ -47,8 +50,10 @@ pub mod virtual_routers;
 
 use std::net::IpAddr;
 
-use config::valid::{DeviceInterface, NetworkInterface, Node, Router, Valid};
+use config::valid::{DeviceInterface, NetworkInterface, Node, Router};
 use types::Giid;
+
+pub use operational::{Operational, Routers};
 
 /// The committed configuration lacks the router or node that node.toml names.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +65,7 @@ pub enum NotConfigured {
 }
 
 pub fn find_router_and_node<'a>(
-    valid: &'a Valid,
+    valid: &'a impl Routers,
     router: &str,
     node: &str,
 ) -> Result<(&'a Router, &'a Node), NotConfigured> {

@@ -16,6 +16,7 @@ use wire::svr::payload::Secret;
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
     let policies = authority.security_policies.iter();
     let securities: Vec<_> = policies.map(security_policy).collect();
+    // The adjacencies are all that a lease changes here, which `incremental` relies on.
     let adjacencies = router.adjacencies.iter();
     let adjacencies = adjacencies.filter(|it| it.via.node == node.name);
     let path = |from: &Adjacency| {

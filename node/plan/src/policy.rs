@@ -1,21 +1,22 @@
 //! Tenants, services, access policies and service-routes, compiled for one node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{
-    AccessPolicy, Authority, DefaultAccess, IdleTimeouts, Node, Permission, ProtocolPortMatch,
-    Router, Service, SessionTypes, SourceNatMode, Tenant, TenantMember, TransportProtocol,
-    TransportStateEnforcement,
+    AccessPolicy, Authority, DefaultAccess, Firewall, IdleTimeouts, Node, Permission,
+    ProtocolPortMatch, Router, Service, SessionTypes, SourceNatMode, Tenant, TenantMember,
+    TransportProtocol, TransportStateEnforcement,
 };
 use session::policy as to;
 use types::Protocol;
 
-use super::firewall::{FetchedAddresses, FirewallCompiler};
+use super::firewall::{FirewallCompiler, RuleInputs};
 use super::service_routes::ServiceResolver;
 
-/// Compiles the policy that `node` evaluates for the first packet of each session.
-pub fn compile(
-    (authority, fetched): (&Authority, &FetchedAddresses),
+/// Compiles the part of the policy that needs no fetched address-set: all but the firewall and NAT rules.
+pub(crate) fn compile_services(
+    authority: &Authority,
     router: &Router,
     node: &Node,
 ) -> session::Policy {
@@ -26,24 +27,37 @@ pub fn compile(
     let disabled: Vec<_> = disabled.map(|it| compile_service(it, &resolver)).collect();
     let tenants = authority.tenants.iter().map(|it| compile_tenant(it, node));
     let nat = super::nat::compile(&resolver, router, &services);
-    let (types, rules) = (&authority.session_types, &authority.firewall.rules);
+    let types = &authority.session_types;
     let policy = session::Policy::new(to::PolicyInput {
         services,
         tenants: tenants.collect(),
         session_types: with_dns_session_type(session_types(types), router.dns_session_idle_timeout),
         default_timeouts: default_timeouts(types),
     });
-    let compiler = FirewallCompiler::new(&authority.firewall, router, fetched);
+    policy
+        .with_disabled_services(&disabled)
+        .with_peer_routes(resolver.compile_peer_routes())
+        .with_nat(nat)
+        .with_stale_addresses(super::delegation::stale_addresses(router))
+}
+
+/// Compiles the firewall and NAT rules into `policy`.
+pub(crate) fn with_rules(
+    policy: session::Policy,
+    firewall: &Firewall,
+    router: &Router,
+    inputs: &Arc<RuleInputs>,
+) -> session::Policy {
+    let (compiler, rules) = (
+        FirewallCompiler::with_inputs(firewall, router, inputs),
+        &firewall.rules,
+    );
     let (source_rules, redirects) =
         super::nat::compile_snat_and_redirect_rules(&compiler, &router.nat_rules);
     let of_nat = router.nat_rules.iter().map(|it| &it.conditions);
     let names_hosts = compiler.names_hosts(rules.iter().map(|it| &it.conditions).chain(of_nat));
     policy
         .with_named_hosts(names_hosts)
-        .with_disabled_services(&disabled)
-        .with_peer_routes(resolver.compile_peer_routes())
-        .with_nat(nat)
-        .with_stale_addresses(super::delegation::stale_addresses(router))
         .with_source_nat_and_redirects(source_rules, redirects)
         .with_destination_nat(super::nat::compile_destination_nat_rules(
             &compiler,

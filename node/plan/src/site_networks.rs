@@ -5,8 +5,8 @@ mod private;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::valid::{
-    ForwardingMethod, NetworkInterface, NextHop, Router, Service, ServiceRoute, StaticRoute,
-    StaticRouteTarget, Valid,
+    ForwardingMethod, NetworkInterface, NextHop, Origin, Router, Service, ServiceRoute,
+    StaticRoute, StaticRouteTarget, Valid,
 };
 use forwarding::InterfacePlan;
 use forwarding::model::site_networks::{SiteNetworks, is_internet_wide};
@@ -134,9 +134,10 @@ impl<'a> Site<'a> {
             .all_interfaces()
             .filter(|it| self.uplinks.contains(&it.giid));
         uplinks.flat_map(|it| {
-            routable_subnets(it).map(move |subnet| match subnet {
-                IpNet::V4(_) => (it, subnet, it.leases_ipv4()),
-                IpNet::V6(_) => (it, subnet, it.ipv6_client.is_some()),
+            it.addresses.iter().filter_map(move |address| {
+                let subnet = address.interface.subnet()?;
+                let is_leased = address.origin == Origin::Leased;
+                (!super::is_link_local(subnet.addr())).then_some((it, subnet, is_leased))
             })
         })
     }
@@ -147,7 +148,7 @@ impl<'a> Site<'a> {
         let subnets = subnets.filter_map(|(_, subnet, is_leased)| (!is_leased).then_some(subnet));
         let routes = self.router.static_routes.iter().filter(|route| {
             route.prefix.prefix_len() > 0
-                && !route.has_lease_distance()
+                && route.origin == Origin::Configured
                 && interfaces_of_route(route).any(|it| self.uplinks.contains(&it))
         });
         subnets.chain(routes.map(|it| it.prefix.trunc()))

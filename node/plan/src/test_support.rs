@@ -7,13 +7,16 @@
     reason = "helpers of a test may fail it"
 )]
 
+use std::sync::Arc;
+
 use config::valid::{
     Ipv6Lease, LeasedAddress, NetworkInterface, Node, Router, UplinkLeases, Valid,
 };
 
 use crate::firewall::FetchedAddresses;
-use crate::forwarding::{DataPlaneProcessSettings, compile};
+use crate::forwarding::{DataPlaneProcessSettings, PlanInputs};
 use crate::redundancy::GroupAssignment;
+use crate::{Operational, Routers};
 
 const TWO_DHCP_UPLINKS: &str = "\
 name lab
@@ -38,12 +41,13 @@ DEVICE two network-interface two source-nat true";
 pub const OLD_PREFIX: &str = "2001:db8:100::/56";
 pub const NEW_PREFIX: &str = "2001:db8:200::/56";
 
-pub(crate) fn first_node(valid: &Valid) -> (&Router, &Node) {
-    (&valid.routers()[0], &valid.routers()[0].nodes[0])
+/// Node `a` of the router `pair`.
+pub fn first_node(valid: &impl Routers) -> (&Router, &Node) {
+    crate::find_router_and_node(valid, "pair", "a").unwrap()
 }
 
 /// A lease of host 100 in the /24 `network`, with gateway 10, server 11 and resolver 53.
-fn lease_in(network: &str) -> LeasedAddress {
+pub fn lease_in(network: &str) -> LeasedAddress {
     let host = |number: u8| format!("{network}.{number}").parse().unwrap();
     LeasedAddress {
         address: format!("{network}.100/24").parse().unwrap(),
@@ -54,12 +58,8 @@ fn lease_in(network: &str) -> LeasedAddress {
     }
 }
 
-/// A router with the additional `lines`, whose uplinks `one` and `two` have leases in 203.0.113.0/24 and
-/// 198.51.100.0/24. `edit` may change these leases.
-pub fn two_uplinks_with_leases(
-    lines: &str,
-    edit: impl FnOnce(&mut LeasedAddress, &mut LeasedAddress),
-) -> Valid {
+/// A router with the DHCP uplinks `one` and `two`, and the additional `lines`.
+pub fn two_uplinks(lines: &str) -> Valid {
     let lines = TWO_DHCP_UPLINKS.lines().chain(lines.lines());
     let text: String = lines
         .flat_map(|it| ["config authority ", it, "\n"])
@@ -69,21 +69,33 @@ pub fn two_uplinks_with_leases(
         .replace("SERVER", server)
         .replace("DEVICE", "R node a device-interface")
         .replace("R ", "router pair ");
-    let valid = config::check(&text).unwrap();
-    let giid = |name: &str| {
-        let mut interfaces = valid.routers()[0].all_interfaces();
-        interfaces.find(|it| it.name.as_str() == name).unwrap().giid
-    };
-    let (mut one, mut two) = (lease_in("203.0.113"), lease_in("198.51.100"));
-    edit(&mut one, &mut two);
-    valid.with_leases("pair", &[(giid("one"), one), (giid("two"), two)].into())
+    config::check(&text).unwrap()
 }
 
-pub fn compile_first_node(valid: &Valid) -> forwarding::Plan {
+/// [`two_uplinks`] with leases in 203.0.113.0/24 and 198.51.100.0/24. `edit` may change these leases.
+pub fn two_uplinks_with_leases(
+    lines: &str,
+    edit: impl FnOnce(&mut LeasedAddress, &mut LeasedAddress),
+) -> Operational {
+    let valid = two_uplinks(lines);
+    let giid = |name| interface(&valid, name).giid;
+    let (mut one, mut two) = (lease_in("203.0.113"), lease_in("198.51.100"));
+    edit(&mut one, &mut two);
+    let leases = UplinkLeases::of_dhcp([(giid("one"), one), (giid("two"), two)]);
+    Operational::new(Arc::new(valid), "pair", &leases)
+}
+
+pub fn compile_first_node(valid: &Operational) -> forwarding::Plan {
     let (router, node) = first_node(valid);
-    let process = DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS;
-    let policy = (valid, &FetchedAddresses::new());
-    compile((process, &GroupAssignment::default()), policy, router, node).0
+    let inputs = PlanInputs {
+        process: DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
+        grouping: &GroupAssignment::default(),
+        committed: valid.committed(),
+        router,
+        node,
+        fetched: &FetchedAddresses::new(),
+    };
+    inputs.compile().0
 }
 
 /// The example with further `lines`, in which `TRUNK` stands for the path of the trunk's network-interfaces.
@@ -97,7 +109,7 @@ pub fn dual_stack(lines: &[&str]) -> Valid {
     .unwrap()
 }
 
-pub fn with_prefix(valid: &Valid, prefix: Option<&str>, stale: &[&str]) -> Valid {
+pub fn with_prefix(valid: &Valid, prefix: Option<&str>, stale: &[&str]) -> Operational {
     let lease = Ipv6Lease {
         link_local: "fe80::2".parse().unwrap(),
         router: "fe80::1".parse().ok(),
@@ -108,7 +120,8 @@ pub fn with_prefix(valid: &Valid, prefix: Option<&str>, stale: &[&str]) -> Valid
         mtu: None,
     };
     let ipv6 = [(interface(valid, "wan").giid, lease)].into();
-    valid.with_uplinks(
+    Operational::new(
+        Arc::new(valid.clone()),
         "pair",
         &UplinkLeases {
             ipv6,
@@ -117,7 +130,7 @@ pub fn with_prefix(valid: &Valid, prefix: Option<&str>, stale: &[&str]) -> Valid
     )
 }
 
-pub fn interface<'a>(valid: &'a Valid, name: &str) -> &'a NetworkInterface {
-    let mut all = valid.routers()[0].all_interfaces();
+pub fn interface<'a>(valid: &'a impl Routers, name: &str) -> &'a NetworkInterface {
+    let mut all = first_node(valid).0.all_interfaces();
     all.find(|it| it.name.as_str() == name).unwrap()
 }

@@ -6,15 +6,17 @@ mod ipv6_uplink;
 mod leases;
 mod peers;
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use config::Valid;
 use ha::placement::{FailbackPolicy, HourWindow};
 use session::PolicyIngress;
 use session::policy::{NextHop, ServiceRouting, Timeouts};
 use types::{DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Protocol};
 
 use super::*;
-use crate::test_support::first_node;
+use crate::test_support::{compile_first_node, first_node};
 
 const SITE_CONFIG: &str = include_str!("../../../proto/config/examples/site.conf");
 
@@ -40,12 +42,8 @@ fn validated_with_lines(example: &str, lines: &[String]) -> Valid {
 }
 
 fn policy_of(valid: &Valid) -> session::Policy {
-    let (router, node) = first_node(valid);
-    policy::compile(
-        (valid.authority(), &firewall::FetchedAddresses::new()),
-        router,
-        node,
-    )
+    let config = Operational::without_leases(Arc::new(valid.clone()));
+    Arc::unwrap_or_clone(compile_first_node(&config).policy)
 }
 
 /// Evaluates the policy for a UDP packet received on the WAN interface, which has no tenant.

@@ -52,7 +52,7 @@ fn virtual_router_plan(
         match address.interface.ip {
             IpAddr::V4(ip) => v4.push(ip),
             // The nodes learn a new prefix at different times, but must advertise the same addresses.
-            ip @ IpAddr::V6(_) if interface.is_delegated_address(ip) => {}
+            IpAddr::V6(_) if address.origin == config::valid::Origin::Delegated => {}
             IpAddr::V6(ip) => v6.push(ip),
         }
     }

@@ -100,14 +100,10 @@ impl LeasePlaceholders {
         }
     }
 
-    /// Returns `valid` with the placeholder leases on the uplinks of `router`.
-    pub(super) fn apply_to(&self, valid: &Valid, router: &str) -> Valid {
+    /// Returns `router` with the placeholder leases on its uplinks.
+    pub(super) fn apply_to(&self, router: &Router) -> Router {
         let mut leases = UplinkLeases::default();
-        for uplink in valid
-            .router(router)
-            .into_iter()
-            .flat_map(Router::all_interfaces)
-        {
+        for uplink in router.all_interfaces() {
             let Some(&number) = self.uplink_numbers.get(&uplink.name) else {
                 continue;
             };
@@ -124,7 +120,7 @@ impl LeasePlaceholders {
                     .insert(uplink.giid, ipv6_lease(number, client.requests_prefix));
             }
         }
-        valid.with_uplinks(router, &leases)
+        router.with_leases(&leases)
     }
 
     /// The addresses of each placeholder without those of narrower ones, and its description.

@@ -49,21 +49,22 @@ pub struct ConfigReview {
 /// This can take seconds.
 pub fn review_config(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> ConfigReview {
     let mut review = ConfigReview::default();
-    let names = new.routers().iter().map(|it| it.name.as_str());
-    for name in names.filter(|it| router.is_none_or(|only| only == *it)) {
-        let placeholders = AddressPlaceholders::new(old.into_iter().chain([new]), name);
-        let old = old.map(|it| placeholders.with_placeholder_leases(it));
-        let new = placeholders.with_placeholder_leases(new);
-        let Some(located) = new.router(name) else {
+    for configured in new.routers() {
+        let name = configured.name.as_str();
+        if router.is_some_and(|only| only != name) {
             continue;
-        };
+        }
+        let placeholders = AddressPlaceholders::new(old.into_iter().chain([new]), name);
+        let old_router = old.and_then(|it| it.router(name));
+        let old_router = old_router.map(|it| placeholders.with_placeholder_leases(it));
+        let located = &*placeholders.with_placeholder_leases(configured);
         let is_ambiguous = router.is_none() && new.routers().len() > 1;
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
-        let problems = egress::egress_problems(&new, located).into_iter();
-        let problems = problems.chain(peering::peering_warnings(&new, located));
+        let problems = egress::egress_problems(new, located).into_iter();
+        let problems = problems.chain(peering::peering_warnings(new, located));
         review.problems.extend(problems.take(MAX_LISTED_ITEMS));
-        if let Some(old) = old.as_deref().and_then(|it| it.router(name)) {
+        if let Some(old) = old_router.as_deref() {
             let exposed = tunnels::exposed_networks(old, located).into_iter();
             let exposed = exposed.chain(tunnels::switched_tunnels(old, located));
             review
@@ -73,11 +74,11 @@ pub fn review_config(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
         for node in sites::nodes_to_analyze(located) {
             let reviewer = NodeConfigReviewer {
                 placeholders: &placeholders,
-                valid: &new,
+                valid: new,
                 router: located,
                 node,
             };
-            let found = reviewer.run(old.as_deref());
+            let found = reviewer.run(old.zip(old_router.as_deref()));
             for line in found.access_changes {
                 push_if_absent(&mut review.access_changes, format!("{prefix}{line}"));
             }
@@ -113,11 +114,10 @@ struct NodeConfigReviewer<'a> {
 }
 
 impl NodeConfigReviewer<'_> {
-    fn run(&self, old: Option<&Valid>) -> ConfigReview {
+    fn run(&self, old: Option<(&Valid, &Router)>) -> ConfigReview {
         let placeholders = self.placeholders;
         let mut site = placeholders.analysis_input(self.valid, self.router, self.node);
-        let mut old_site = old.and_then(|old| {
-            let router = old.router(self.router.name.as_str())?;
+        let mut old_site = old.and_then(|(old, router)| {
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
             let node = same.or(router.nodes.first())?;
             Some(placeholders.analysis_input(old, router, node))

@@ -14,7 +14,7 @@ use crate::analysis::{
 /// The most network-interfaces in the table, whose size is the square of their number.
 const MAX_NETWORKS: usize = 64;
 
-/// Analyses the running configuration `valid`, which can take seconds. Returns `None` if its policy is too large.
+/// Analyses the running configuration `valid` for `router` with its leases, which can take seconds. Returns `None` if its policy is too large.
 pub fn reachability_matrix(
     valid: &Valid,
     router: &Router,

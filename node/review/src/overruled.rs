@@ -13,14 +13,11 @@ use crate::analysis::{Counterexample, FlowFormatter, PolicyAnalyzer, Restriction
 /// Warns of each rule, entry or scope that admits less than it seems to, and says what would admit the rest.
 pub fn overruled_access(valid: &Valid) -> Vec<Problem> {
     let mut all = narrowed_settings(valid);
-    for name in valid.routers().iter().map(|it| it.name.as_str()) {
-        let placeholders = AddressPlaceholders::new([valid].into_iter(), name);
-        let valid = placeholders.with_placeholder_leases(valid);
-        let Some(router) = valid.router(name) else {
-            continue;
-        };
+    for router in valid.routers() {
+        let placeholders = AddressPlaceholders::new([valid].into_iter(), router.name.as_str());
+        let router = &*placeholders.with_placeholder_leases(router);
         for node in sites::nodes_to_analyze(router) {
-            let site = placeholders.analysis_input(&valid, router, node);
+            let site = placeholders.analysis_input(valid, router, node);
             let formatter = FlowFormatter::new(&[&site], placeholders.placeholder_descriptions());
             let mut analysis = PolicyAnalyzer::new(&[&site]);
             let reach = analysis.analyze(&site);

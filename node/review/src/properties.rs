@@ -115,9 +115,8 @@ impl Review {
     fn new(old: &Valid, new: &Valid) -> Self {
         let placeholders = AddressPlaceholders::new([old, new].into_iter(), "pair");
         let [mut old, mut new] = [old, new].map(|valid| {
-            let valid = placeholders.with_placeholder_leases(valid);
-            let (router, node) = plan::find_router_and_node(&valid, "pair", "a").unwrap();
-            placeholders.analysis_input(&valid, router, node)
+            let router = placeholders.with_placeholder_leases(valid.router("pair").unwrap());
+            placeholders.analysis_input(valid, &router, router.node("a").unwrap())
         });
         let is_needed = old.has_egress_conditions() || new.has_egress_conditions();
         (old.distinguishes_egresses, new.distinguishes_egresses) = (is_needed, is_needed);

@@ -12,7 +12,7 @@ use forwarding::model::plan::Topology;
 use forwarding::{NextHopLiveness, Routing};
 use ipnet::IpNet;
 use plan::firewall::FetchedAddresses;
-use plan::forwarding::DataPlaneProcessSettings;
+use plan::forwarding::{DataPlaneProcessSettings, PlanInputs};
 use plan::host_services::HostServices;
 use plan::redundancy::GroupAssignment;
 use plan::routes::ConfiguredRouting;
@@ -39,7 +39,6 @@ type AddressSetIdentity = (Name, Option<String>, Vec<String>);
 /// Placeholder addresses for the policy analysis: one per IP family for each fetched address-set, and a lease for each
 /// uplink.
 pub(super) struct AddressPlaceholders {
-    router: Name,
     set_addresses: BTreeMap<AddressSetIdentity, Arc<RangeSet>>,
     leases: LeasePlaceholders,
     hosts: HostPlaceholders,
@@ -66,19 +65,18 @@ impl AddressPlaceholders {
             leases.add_configuration(valid, router);
         }
         Self {
-            router: router.into(),
             set_addresses,
             leases,
             hosts: HostPlaceholders::new(&configurations, router),
         }
     }
 
-    /// Returns the configuration `valid` with a placeholder lease on each DHCP, PPPoE and IPv6 client.
-    pub(super) fn with_placeholder_leases<'a>(&self, valid: &'a Valid) -> Cow<'a, Valid> {
+    /// Returns `router` with a placeholder lease on each DHCP, PPPoE and IPv6 client.
+    pub(super) fn with_placeholder_leases<'a>(&self, router: &'a Router) -> Cow<'a, Router> {
         if self.leases.is_empty() {
-            return Cow::Borrowed(valid);
+            return Cow::Borrowed(router);
         }
-        Cow::Owned(self.leases.apply_to(valid, self.router.as_str()))
+        Cow::Owned(self.leases.apply_to(router))
     }
 
     pub(super) fn for_fetched_address_sets(&self, valid: &Valid) -> FetchedAddresses {
@@ -109,19 +107,22 @@ impl AddressPlaceholders {
             || sets.any(|set| self.set_addresses.values().any(|it| Arc::ptr_eq(it, set)))
     }
 
-    /// Compiles `node` for the policy analysis. `valid` must already have the placeholder leases.
+    /// Compiles `node` for the policy analysis. `router` must already have the placeholder leases.
     pub(super) fn analysis_input(
         &self,
         valid: &Valid,
         router: &Router,
         node: &Node,
     ) -> AnalysisInput {
-        let process = (
-            DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
-            &GroupAssignment::of(router, node),
-        );
-        let policy = (valid, &self.for_fetched_address_sets(valid));
-        let (plan, _) = plan::forwarding::compile(process, policy, router, node);
+        let inputs = PlanInputs {
+            process: DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
+            grouping: &GroupAssignment::of(router, node),
+            committed: valid,
+            router,
+            node,
+            fetched: &self.for_fetched_address_sets(valid),
+        };
+        let (plan, _) = inputs.compile();
         let intent = ConfiguredRouting::of(router, node);
         let dependent: Vec<_> = intent
             .recursive_and_tracked_routes

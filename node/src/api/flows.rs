@@ -7,7 +7,7 @@ use features::routing::with_recomputed_static_routes;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
 use ops::{ApiError, CallContext, Handler, Node as _, ServiceOrTenantFilter, TracedFlow};
-use plan::forwarding::DataPlaneProcessSettings;
+use plan::forwarding::{DataPlaneProcessSettings, PlanInputs};
 use plan::redundancy::GroupAssignment;
 use plan::routes::ConfiguredRouting;
 use proto::call::Requirement;
@@ -55,7 +55,7 @@ impl Handler<TraceRequest> for Api {
         })
         .await?;
         let compiled = turn
-            .run(move || compile_forwarding_state(&view, &valid))
+            .run(move || compile_forwarding_state(&view, Arc::new(valid)))
             .await?;
         drop(turn);
         trace_flow(&self.view, flow, Some(compiled)).await
@@ -74,8 +74,7 @@ impl Handler<ShowFirewallRequest> for Api {
     }
 }
 
-/// Validates the configuration that results from `candidate` or the running one plus `edits`, and fills in the current
-/// DHCP leases. Also returns its text.
+/// Validates the configuration that results from `candidate` or the running one plus `edits`. Also returns its text.
 fn validate_candidate(
     ctx: &NodeView,
     candidate: Option<&str>,
@@ -95,32 +94,37 @@ fn validate_candidate(
         text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
     }
     let valid = config::check(&text).map_err(invalid)?;
-    Ok((
-        text,
-        valid.with_uplinks(&ctx.identity.router, &running.leases),
-    ))
+    Ok((text, valid))
 }
 
-/// Compiles the configuration `valid` into a topology and routing table, using the current learned routes and next-hop
-/// state.
+/// Compiles the configuration `valid` into a topology and routing table, using the current leases, learned routes and
+/// next-hop state.
 pub(crate) fn compile_forwarding_state(
     ctx: &NodeView,
-    valid: &Valid,
+    valid: Arc<Valid>,
 ) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
+    let running = ctx.running_config.get();
+    let config = plan::Operational::new(valid, &ctx.identity.router, &running.leases);
     let (router, node) = ctx
         .identity
-        .find_router_and_node(valid)
+        .find_router_and_node(&config)
         .map_err(ApiError::refused)?;
-    let running = ctx.running_config.get();
-    let fetched = (*running.fetched_addresses).clone();
-    let fetched = plan::fetched::with_new_sources_empty(fetched, valid, &running.valid);
+    let (committed, fetched) = (config.committed(), (*running.fetched_addresses).clone());
+    let fetched =
+        plan::fetched::with_new_sources_empty(fetched, committed, running.valid.committed());
     let process = DataPlaneProcessSettings {
         node: ctx.identity.id,
         ..DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS
     };
-    let grouping = GroupAssignment::of(router, node);
-    let policy = (valid, &fetched);
-    let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
+    let inputs = PlanInputs {
+        process,
+        grouping: &GroupAssignment::of(router, node),
+        committed,
+        router,
+        node,
+        fetched: &fetched,
+    };
+    let (plan, _) = inputs.compile();
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (
         ctx.features.routing.get(),

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Weak};
 
-use config::Valid;
 use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
+use plan::Operational;
 use proto::ops::{ReachabilityReply, ShowReachabilityRequest};
 use review::matrix::reachability_matrix;
 use tokio::sync::Mutex;
@@ -13,7 +13,7 @@ use super::Api;
 use super::configure::queue::QUERIES;
 
 /// The last analysed configuration and its result.
-pub(crate) type ReachabilityCache = Arc<Mutex<(Weak<Valid>, Option<ReachabilityReply>)>>;
+pub(crate) type ReachabilityCache = Arc<Mutex<(Weak<Operational>, Option<ReachabilityReply>)>>;
 
 impl Handler<ShowReachabilityRequest> for Api {
     async fn handle(
@@ -30,7 +30,7 @@ impl Handler<ShowReachabilityRequest> for Api {
                 let (router, node) = identity
                     .find_router_and_node(&valid)
                     .map_err(|why| refused(&why.to_string()))?;
-                *reply = reachability_matrix(&valid, router, node);
+                *reply = reachability_matrix(valid.committed(), router, node);
                 *analyzed = Arc::downgrade(&valid);
             }
             reply.clone().ok_or_else(|| {

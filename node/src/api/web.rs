@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use access::{BearerAuth, LOGIN_TTL_S, Logouts};
 use alarms::JournalView;
-use config::Valid;
 use context::format::refused;
 use context::inputs::WatchedInputs;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use ops::web::{CompletedRestCall, WebBackend, WebSettings};
 use ops::{ApiError, Node as _, ReplyFuture};
+use plan::Operational;
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
 use types::access::AuthenticatedClient;
@@ -222,7 +222,7 @@ fn has_quorum_excluding_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> 
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 
-fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
+fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Operational) -> BearerAuth<'a> {
     BearerAuth {
         access: &valid.authority().user_access,
         signing_secret: ctx.shared_hmac_key.derive_secret("logins"),

@@ -13,9 +13,9 @@ use context::roles::GroupRoles;
 use context::running::{RunningConfig, previous_config};
 use features::uplinks::Uplinks;
 use forwarding::ReconfigureError;
+use plan::Operational;
 use plan::firewall::FetchedAddresses;
-use plan::forwarding::DataPlaneProcessSettings;
-use plan::redundancy::GroupAssignment;
+use plan::incremental::IncrementalCompiler;
 use raft::ControlGroupHandle;
 use raft_state::port_block::{PREASSIGNED_BLOCKS, preassigned_blocks, ungranted_blocks};
 use raft_state::{ClusterGeneration, ControlState};
@@ -42,8 +42,7 @@ struct ApplyFailure {
 
 /// The actor that applies the control group's state to this node, and publishes the running configuration.
 pub(crate) struct Reconciler {
-    pub(crate) process_params: DataPlaneProcessSettings,
-    pub(crate) redundancy_group_assignment: GroupAssignment,
+    pub(crate) compiler: IncrementalCompiler,
     pub(crate) site: NodeIdentity,
     pub(crate) committed_control_state: watch::Receiver<ControlState>,
     pub(crate) clock: Clock,
@@ -170,7 +169,7 @@ impl Reconciler {
         }
         let is_new = has_caught_up && cluster_generation != self.progress.grants_generation;
         for address in source_nat_addresses(&running, &self.site) {
-            let granted = state.granted_port_blocks(self.process_params.node, address);
+            let granted = state.granted_port_blocks(self.site.id, address);
             self.data_plane
                 .nat_ports()
                 .grant_port_blocks(address, &granted);
@@ -219,7 +218,7 @@ impl Reconciler {
             Some(Some(Ok(next))) => {
                 // A retry must not end a PPPoE session again.
                 if before.as_ref().is_none_or(|it| it.revision != revision) {
-                    self.uplinks.announce(&next.config_without_leases).await;
+                    self.uplinks.announce(next.valid.committed()).await;
                 }
                 self.apply_config(next).await
             }
@@ -229,7 +228,7 @@ impl Reconciler {
         };
         if let Err(error) = outcome {
             self.roles
-                .notify_before_interface_change(&self.running.get().valid, &self.site);
+                .notify_before_interface_change(self.running.get().valid.committed(), &self.site);
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
@@ -258,7 +257,7 @@ impl Reconciler {
     }
 
     /// Applies the running revision again if an uplink's lease or a fetched address-set has changed.
-    async fn apply_leases_and_address_sets(&self) {
+    async fn apply_leases_and_address_sets(&mut self) {
         let running = self.running.cloned();
         if self.leases_or_address_sets_changed()
             && let Err(error) = self.apply_config(running).await
@@ -267,30 +266,23 @@ impl Reconciler {
         }
     }
 
-    async fn apply_config(&self, mut next: RunningConfig) -> anyhow::Result<()> {
-        next.leases = self.current_leases();
+    async fn apply_config(&mut self, mut next: RunningConfig) -> anyhow::Result<()> {
+        let leases = self.current_leases();
+        if leases != next.leases {
+            let committed = Arc::clone(next.valid.committed());
+            next.valid = Arc::new(Operational::new(committed, &self.site.router, &leases));
+            next.leases = leases;
+        }
         next.fetched_addresses = self.fetched_addresses.get();
-        next.valid = if next.leases == UplinkLeases::default() {
-            Arc::clone(&next.config_without_leases)
-        } else {
-            Arc::new(
-                next.config_without_leases
-                    .with_uplinks(&self.site.router, &next.leases),
-            )
-        };
         let revision = next.revision;
-        let (router, node) = self.site.find_router_and_node(&next.valid)?;
-        let grouping = self
-            .redundancy_group_assignment
-            .with_updated_config(router, node);
-        let policy = (&*next.valid, &*next.fetched_addresses);
-        let (plan, unresolved) =
-            plan::forwarding::compile((self.process_params, &grouping), policy, router, node);
+        let (plan, unresolved) = self
+            .compiler
+            .compile(&next.valid, &next.fetched_addresses)?;
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
         self.roles
-            .notify_before_interface_change(&next.valid, &self.site);
+            .notify_before_interface_change(next.valid.committed(), &self.site);
         match Box::pin(self.data_plane.config().apply(plan)).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {

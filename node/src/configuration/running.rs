@@ -9,6 +9,7 @@ use config::text_file::ReadError;
 use config::{Problem, Valid};
 use context::identity::NodeIdentity;
 use context::running::{RunningConfig, last_forced_quorum_generation, previous_config};
+use plan::Operational;
 use raft::{ControlGroupHandle, Health, ProposeError};
 use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState};
 use runtime::{Clock, watch};
@@ -100,10 +101,9 @@ pub(super) fn load_config(
         commit_record: Arc::new(record),
         last_forced_quorum_generation: last_forced_quorum_generation(state),
         locally_rolled_back_revision: fallback.map(|_| state.revision()),
-        config_without_leases: Arc::clone(&valid),
         leases: config::valid::UplinkLeases::default(),
         fetched_addresses: Arc::default(),
-        valid,
+        valid: Arc::new(Operational::without_leases(valid)),
     }))
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn obtain_startup_config(
     if let Some(path) = first {
         warn_if_initial_file_differs(path, &running);
     }
-    close_ports(sysctl_file, &running.valid, site);
+    close_ports(sysctl_file, running.valid.committed(), site);
     Ok(running)
 }
 

@@ -66,7 +66,11 @@ impl HealthMonitor {
             address_conflicts,
             kernel_addresses,
             out_of_service: self.data_plane.interfaces().out_of_service_reasons(),
-            needs_restart: restart::restart_reason(&self.startup_config, &valid, &self.site),
+            needs_restart: restart::restart_reason(
+                &self.startup_config,
+                valid.committed(),
+                &self.site,
+            ),
             has_all_state: assessment.has_sessions_and_config(),
             lag: facts
                 .session_raft_group
@@ -164,7 +168,7 @@ impl HealthMonitor {
     /// The maintenance currently declared for the router or for either node.
     fn active_maintenance(&self) -> Vec<Maintenance> {
         let running = self.running.get();
-        let mut routers = running.valid.routers().iter();
+        let mut routers = running.valid.committed().routers().iter();
         let mine = routers.find(|router| router.node(&self.site.node).is_some());
         let mode = mine.filter(|router| router.maintenance_mode);
         let state = self.cluster.control.state();

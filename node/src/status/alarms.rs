@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use alarms::{AlarmDefinition, AlarmKey, AlarmShelves, Topic};
-use config::Valid;
 use context::format::refused;
 use ops::ApiError;
+use plan::Operational;
 use proto::ops::{Alarm, AlarmsReply, Event, EventsReply, ShowAlarmsRequest, ShowEventsRequest};
 
 use super::{NodeView, Query};
@@ -157,7 +157,10 @@ fn set_root_causes(shown: Vec<&mut Alarm>) {
     }
 }
 
-pub(crate) fn shelving_rules<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<AlarmShelves<'a>> {
+pub(crate) fn shelving_rules<'a>(
+    ctx: &NodeView,
+    valid: &'a Operational,
+) -> Option<AlarmShelves<'a>> {
     let router = valid.router(&ctx.identity.router)?;
     Some(AlarmShelves::new(
         &valid.authority().alarm_suppression_rules,

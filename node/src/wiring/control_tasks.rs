@@ -11,6 +11,7 @@ use context::roles::switchover::GroupRole;
 use context::running::RunningConfig;
 use features::Features;
 use ha::FailoverHistory;
+use plan::incremental::IncrementalCompiler;
 use runtime::mailbox::mailbox;
 use runtime::{MailboxSender, Subsystem, watch};
 
@@ -43,7 +44,7 @@ pub(super) fn start(
 ) -> anyhow::Result<(Api, PeerHandlers)> {
     let (node, links, exporter) = (&parts.node, inputs.links.clone(), inputs.exporter.clone());
     let running = &node.running_config;
-    let startup_config = node.valid_config();
+    let startup_config = Arc::clone(node.valid_config().committed());
     let (verdict_sender, health) = watch::channel(HealthSnapshot::default());
 
     let replicator = Replicator::start(node.peer.clone(), node.clock, subsystem);
@@ -265,8 +266,12 @@ fn start_config_reconciler(
     subsystem.spawn_actor("running.conf", parts.node.clock, copy);
     let follow = Reconciler {
         cache: parts.config_cache.clone(),
-        process_params: parts.data_plane_process_params,
-        redundancy_group_assignment: parts.group_assignment.clone(),
+        compiler: IncrementalCompiler::new(
+            parts.data_plane_process_params,
+            &parts.group_assignment,
+            &parts.node.identity.router,
+            &parts.node.identity.node,
+        ),
         site: parts.node.identity.clone(),
         committed_control_state: parts.node.cluster.control.watch_committed_state(),
         progress: ReconcilerState::default(),

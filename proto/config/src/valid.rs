@@ -86,7 +86,7 @@ pub use dhcp::{DhcpClientIdentity, DhcpRelay, DhcpRole};
 pub(crate) use dns::name_and_parent_domains;
 pub use dns::{DnsDomain, DnsRecord};
 pub use firewall::{AddressMatch, IcmpType, IpProtocol, Negatable, PortMatch};
-pub use lease::{LeasedAddress, LeasedRoutes};
+pub use lease::{LeasedAddress, LeasedRoutes, Origin};
 pub use router::NodeInterface;
 pub use secret::Secret;
 pub use subnet_reference::SubnetReference;

@@ -152,7 +152,7 @@ impl AddressSetActor {
 
     fn apply_running_config(&mut self) {
         let valid = Arc::clone(&self.ctx.running_config.get().valid);
-        self.state.configure(&valid);
+        self.state.configure(valid.committed());
         let router = valid.router(&self.ctx.identity.router);
         let resolvers = router
             .map(|it| &it.upstream_dns_servers)

@@ -89,7 +89,7 @@ mod tests {
     /// The resolvers that the DHCP server of the LAN offers, with `lines` added to the configuration.
     fn offered_resolvers(lines: &str) -> Vec<String> {
         let valid = two_uplinks_with_leases(lines, |_, _| {});
-        let router = &valid.routers()[0];
+        let router = valid.router("pair").unwrap();
         let mut plan = ::dhcp::Plan::new(router, &router.nodes[0], &[]);
         sort_leased_resolvers(&mut plan, &router.nodes[0], &compile_first_node(&valid));
         let options = &plan.servers.values().next().unwrap().options;

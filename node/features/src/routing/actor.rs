@@ -83,6 +83,8 @@ pub(super) struct RoutingActor {
     pub(super) proposal_tasks: JoinSet<()>,
     /// Whether the routing neighbours have been notified of the shutdown. The actor then only waits to be stopped.
     pub(super) has_notified_shutdown: bool,
+    /// The configuration that `intent` was compiled from. A fetched address-set does not replace it.
+    compiled_config: Option<Arc<plan::Operational>>,
     pub(super) intent: Arc<ConfiguredRouting>,
     pub(super) dependent_routes: Vec<TrackedOrRecursiveRoute>,
     pub(super) next_hops: next_hops::NextHopMonitor,
@@ -204,6 +206,7 @@ impl RoutingActor {
             proposal_tasks,
             has_notified_shutdown: false,
             ctx,
+            compiled_config: None,
             intent: Arc::default(),
             dependent_routes: Vec::new(),
             next_hops: next_hops::NextHopMonitor::default(),
@@ -220,7 +223,10 @@ impl RoutingActor {
 
     fn configure(&mut self) {
         let (site, running) = (&self.ctx.site, self.running.get_and_mark_seen());
-        if let Ok((router, node)) = site.find_router_and_node(&running.valid) {
+        let before = self.compiled_config.replace(Arc::clone(&running.valid));
+        if before.is_none_or(|it| !Arc::ptr_eq(&it, &running.valid))
+            && let Ok((router, node)) = site.find_router_and_node(&running.valid)
+        {
             self.intent = Arc::new(ConfiguredRouting::of(router, node));
             self.next_hops
                 .configure(&self.intent, running.valid.authority(), router, node);

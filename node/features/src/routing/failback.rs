@@ -83,7 +83,11 @@ config authority router pair service-route main priority 10
 ";
 
     fn configured_paths(valid: &config::Valid) -> ServicePaths {
-        let (router, mut paths) = (&valid.routers()[0], ServicePaths::default());
+        paths_of(valid, &valid.routers()[0])
+    }
+
+    fn paths_of(valid: &config::Valid, router: &config::valid::Router) -> ServicePaths {
+        let mut paths = ServicePaths::default();
         paths.configure(valid.authority(), router, &router.nodes[0]);
         paths
     }
@@ -149,9 +153,10 @@ config authority router pair service-route main priority 10
                 gateway,
                 ..config::valid::LeasedAddress::default()
             };
-            let leased = valid.with_leases("pair", &[(cable.giid, lease)].into());
+            let leases = config::valid::UplinkLeases::of_dhcp([(cable.giid, lease)]);
+            let router = valid.routers()[0].with_leases(&leases);
             let mut state = NextHopLiveness::default();
-            configured_paths(&leased).update(&mut state, &empty_observations_at(0));
+            paths_of(&valid, &router).update(&mut state, &empty_observations_at(0));
             assert_eq!(state.failed_paths.is_empty(), gateway.is_some());
             assert_eq!(
                 state.paths_to_leave_for_failback.is_empty(),

@@ -220,9 +220,9 @@ exit
             ipv6: [(WAN, ipv6)].into(),
             ..UplinkLeases::default()
         };
-        let leased = config::check(UPLINK).unwrap().with_uplinks("pair", &leases);
+        let router = config::check(UPLINK).unwrap().routers()[0].with_leases(&leases);
         let defaults = hops().into_iter().map(|it| (it, true));
-        uplinks.configure(&leased.routers()[0].nodes[0], defaults, BTreeSet::new());
+        uplinks.configure(&router.nodes[0], defaults, BTreeSet::new());
     }
 
     #[test]

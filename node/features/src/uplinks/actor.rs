@@ -161,7 +161,7 @@ impl UplinksActor {
     fn read_config(&mut self) {
         let (running, site) = (self.ctx.running_config.get(), &self.ctx.identity);
         let (Ok((router, committed)), Ok((_, leased))) = (
-            site.find_router_and_node(&running.config_without_leases),
+            site.find_router_and_node(running.valid.committed()),
             site.find_router_and_node(&running.valid),
         ) else {
             return;

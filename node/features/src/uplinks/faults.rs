@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use alarms::AlarmKind;
-use config::Valid;
 use context::NodeContext;
 use context::faults::{FaultCheck, ServiceHealthReport};
 use ha::measured::FaultImpact;
+use plan::Operational;
 use plan::network_interfaces;
 use plan::site_networks::Site;
 
@@ -99,7 +99,7 @@ fn add_shaping_faults(node: &NodeContext, report: &mut ServiceHealthReport) {
 #[derive(Default)]
 struct LeaseCollisions {
     found: ServiceHealthReport,
-    checked: Weak<Valid>,
+    checked: Weak<Operational>,
 }
 
 impl LeaseCollisions {
@@ -110,7 +110,8 @@ impl LeaseCollisions {
         {
             self.checked = Arc::downgrade(&valid);
             self.found.faults.clear();
-            for (uplink, subnet, network) in Site::new(&valid, router).lease_collisions() {
+            for (uplink, subnet, network) in Site::new(valid.committed(), router).lease_collisions()
+            {
                 let (prefix, owner) = (network.prefix, network.owner);
                 let message =
                     format!("{uplink} has leased {subnet}, which overlaps {prefix} of {owner}");

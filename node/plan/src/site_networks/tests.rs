@@ -3,7 +3,8 @@
 use config::valid::LeasedAddress;
 
 use super::*;
-use crate::test_support::{compile_first_node, two_uplinks_with_leases};
+use crate::Operational;
+use crate::test_support::{compile_first_node, first_node, two_uplinks_with_leases};
 
 const TUNNEL: &str = "\
 R tunnel cloud ipsec remote-address 203.0.113.7
@@ -23,7 +24,7 @@ R service-route far service-name far
 R service-route far peer hub
 ";
 
-fn config_with(parts: &[&str]) -> Valid {
+fn config_with(parts: &[&str]) -> Operational {
     two_uplinks_with_leases(&parts.concat(), |_, _| {})
 }
 
@@ -32,7 +33,7 @@ fn contains(set: &RangeSet, address: &str) -> bool {
 }
 
 #[track_caller]
-fn assert_private(valid: &Valid, private: &str, public: &str) {
+fn assert_private(valid: &Operational, private: &str, public: &str) {
     let networks = compile_first_node(valid).site_networks;
     for (addresses, expected) in [(private, true), (public, false)] {
         for address in addresses.split_whitespace() {
@@ -70,15 +71,20 @@ R routing default-instance static-route 198.19.40.0/24 1 next-hop 192.0.2.9
 
 #[test]
 fn only_a_longer_static_route_places_a_part_on_an_uplink() {
-    let route = |prefix| {
-        format!("R routing default-instance static-route {prefix} 5 next-hop-interface a one\n")
-    };
-    let routes = [route("198.19.8.0/24"), route("198.19.8.128/25")].concat();
-    assert_private(
-        &config_with(&[TUNNEL, &routes]),
-        "198.19.8.9",
-        "198.19.8.129",
-    );
+    // A configured route counts even at the distance of leased ones.
+    for distance in [5, 210] {
+        let route = |prefix| {
+            format!(
+                "R routing default-instance static-route {prefix} {distance} next-hop-interface a one\n"
+            )
+        };
+        let routes = [route("198.19.8.0/24"), route("198.19.8.128/25")].concat();
+        assert_private(
+            &config_with(&[TUNNEL, &routes]),
+            "198.19.8.9",
+            "198.19.8.129",
+        );
+    }
     let leased = two_uplinks_with_leases(TUNNEL, |one, _| {
         one.routes
             .insert("198.19.8.128/25".parse().unwrap(), one.gateway);
@@ -96,7 +102,7 @@ fn lease_in_a_private_network_takes_no_address_and_is_reported() {
         resolvers.map(ToString::to_string).collect::<Vec<_>>(),
         ["198.51.100.53"]
     );
-    let collisions = Site::new(&valid, &valid.routers()[0]).lease_collisions();
+    let collisions = Site::new(valid.committed(), first_node(&valid).0).lease_collisions();
     let [(uplink, _, network)] = collisions.as_slice() else {
         panic!("{collisions:?}");
     };
@@ -117,7 +123,7 @@ service far address 192.168.0.0/24
     let valid = two_uplinks_with_leases(&[PEER, SERVICE, ranges].concat(), lease_of("192.168.0"));
     assert_private(&valid, "10.1.1.1 192.168.0.1", "192.168.1.1");
     assert!(
-        Site::new(&valid, &valid.routers()[0])
+        Site::new(valid.committed(), first_node(&valid).0)
             .lease_collisions()
             .is_empty()
     );

@@ -1,17 +1,18 @@
 //! Tests of the plans of the dual-stack example, as its prefix comes, changes and goes.
 
-use config::valid::{DnsRecord, Valid};
+use config::valid::{DnsRecord, Node, Router};
 use forwarding::model::plan::Topology;
 use types::MacAddr;
 use wire::build::RouterAdvertisement;
 
+use crate::Operational;
 use crate::redundancy::DevicesByInterface;
 use crate::router_advertisements;
 use crate::routes::ConfiguredRouting;
 use crate::test_support::*;
 use crate::virtual_routers;
 
-fn guest_advertisement(valid: &Valid, has_uplink: bool) -> RouterAdvertisement {
+fn guest_advertisement(valid: &Operational, has_uplink: bool) -> RouterAdvertisement {
     let (router, node) = first_node(valid);
     let topology = Topology::new(compile_first_node(valid), &[MacAddr::ZERO; 3]);
     let plans = router_advertisements::compile(router, node, &topology, has_uplink);
@@ -101,8 +102,7 @@ fn prefix_changes_neither_vrrp_advertisements_nor_the_interfaces_of_frr() {
         "router pair routing default-instance router-id 192.0.2.1",
         "router pair routing default-instance routing-protocol bgp neighbor 203.0.113.10 neighbor-as 64513",
     ]);
-    let summary = |valid: &Valid| {
-        let (router, node) = first_node(valid);
+    let summary = |(router, node): (&Router, &Node)| {
         let members = virtual_routers::compile_for_device(
             &node.device_interfaces[0],
             None,
@@ -114,10 +114,14 @@ fn prefix_changes_neither_vrrp_advertisements_nor_the_interfaces_of_frr() {
             .collect();
         (members, ConfiguredRouting::of(router, node).punt_interfaces)
     };
-    let before = summary(&valid);
+    let before = summary(first_node(&valid));
     assert_eq!((before.0.len(), before.1.len()), (2, 3));
     assert_eq!(
-        summary(&with_prefix(&valid, Some(NEW_PREFIX), &[OLD_PREFIX])),
+        summary(first_node(&with_prefix(
+            &valid,
+            Some(NEW_PREFIX),
+            &[OLD_PREFIX]
+        ))),
         before
     );
 }
@@ -126,11 +130,11 @@ fn prefix_changes_neither_vrrp_advertisements_nor_the_interfaces_of_frr() {
 fn dns_records_and_advertised_resolvers_follow_the_prefix() {
     let valid =
         dual_stack(&["TRUNK guest router-advertisement-options dns-server subnet:staff::53"]);
-    let records = |valid: &Valid| valid.routers()[0].dns.records["www.office.example"].clone();
-    assert_eq!(records(&valid), []);
+    let records = |router: &Router| router.dns.records["www.office.example"].clone();
+    assert_eq!(records(first_node(&valid).0), []);
     let valid = with_prefix(&valid, Some(NEW_PREFIX), &[OLD_PREFIX]);
     assert_eq!(
-        records(&valid),
+        records(first_node(&valid).0),
         [DnsRecord::Address("2001:db8:200::80".parse().unwrap())]
     );
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Tests of the virtual routers of an IPv6 uplink.
 
-use config::valid::{Ipv6Lease, UplinkLeases, Valid};
+use config::valid::{Ipv6Lease, Router, UplinkLeases};
 use vrrp::{Family, MemberPlan};
 
 use crate::redundancy::DevicesByInterface;
@@ -20,8 +20,8 @@ DEVICE wan network-interface wan ipv6-client enabled true
 config authority router pair node b mirror a
 ";
 
-fn uplink_members(valid: &Valid) -> Vec<MemberPlan> {
-    let mut devices = super::first_node(valid).1.device_interfaces.iter();
+fn uplink_members(router: &Router) -> Vec<MemberPlan> {
+    let mut devices = router.nodes[0].device_interfaces.iter();
     let wan = devices.find(|it| it.name.as_str() == "wan").unwrap();
     compile_for_device(wan, None, &DevicesByInterface::new())
 }
@@ -30,7 +30,7 @@ fn uplink_members(valid: &Valid) -> Vec<MemberPlan> {
 fn ipv6_lease_is_announced_but_adds_no_virtual_router_or_advertisement() {
     let device = "config authority router pair node a device-interface";
     let valid = config::check(&DUAL_STACK_UPLINK.replace("DEVICE", device)).unwrap();
-    let before = uplink_members(&valid);
+    let before = uplink_members(&valid.routers()[0]);
     let lease = Ipv6Lease {
         link_local: "fe80::7".parse().unwrap(),
         router: Some("fe80::1".parse().unwrap()),
@@ -44,7 +44,7 @@ fn ipv6_lease_is_announced_but_adds_no_virtual_router_or_advertisement() {
         ipv6: [(before[0].giid, lease)].into(),
         ..UplinkLeases::default()
     };
-    let after = uplink_members(&valid.with_uplinks("pair", &leases));
+    let after = uplink_members(&valid.routers()[0].with_leases(&leases));
     for members in [&before, &after] {
         let kinds: Vec<_> = members
             .iter()

@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
-use config::valid::{LeasedAddress, Valid};
+use config::valid::LeasedAddress;
 
+use crate::Operational;
 use crate::test_support::*;
 
 fn add_routes(lease: &mut LeasedAddress, prefixes: &[&str]) {
@@ -13,8 +14,8 @@ fn add_routes(lease: &mut LeasedAddress, prefixes: &[&str]) {
 }
 
 /// The sorted prefixes of the static routes other than default routes.
-fn specific_routes(valid: &Valid) -> Vec<String> {
-    let prefixes = valid.routers()[0].static_routes.iter().map(|it| it.prefix);
+fn specific_routes(valid: &Operational) -> Vec<String> {
+    let prefixes = first_node(valid).0.static_routes.iter().map(|it| it.prefix);
     let specific = prefixes.filter(|it| it.prefix_len() > 0);
     let mut all: Vec<_> = specific.map(|it| it.to_string()).collect();
     all.sort();

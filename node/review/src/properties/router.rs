@@ -19,7 +19,7 @@ use forwarding::state::steering::ShardIndex;
 use forwarding::{
     LocalFlowOrigin, NeighborMap, NextHopLiveness, PuntService, Routing, Subscription,
 };
-use plan::forwarding::DataPlaneProcessSettings;
+use plan::forwarding::{DataPlaneProcessSettings, PlanInputs};
 use plan::host_services::HostServices;
 use plan::redundancy::GroupAssignment;
 use types::{
@@ -150,12 +150,20 @@ pub(super) struct Router {
 
 impl Router {
     pub(super) fn start(valid: &Valid, conditions: &Conditions) -> Self {
-        let valid = valid.with_uplinks("pair", &conditions.leases());
-        let (router, node) = plan::find_router_and_node(&valid, "pair", "a").unwrap();
-        let groups = GroupAssignment::of(router, node);
-        let process = (DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS, &groups);
-        let fetched = plan::firewall::FetchedAddresses::default();
-        let (plan, _) = plan::forwarding::compile(process, (&valid, &fetched), router, node);
+        let router = &valid
+            .router("pair")
+            .unwrap()
+            .with_leases(&conditions.leases());
+        let node = router.node("a").unwrap();
+        let inputs = PlanInputs {
+            process: DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
+            grouping: &GroupAssignment::of(router, node),
+            committed: valid,
+            router,
+            node,
+            fetched: &plan::firewall::FetchedAddresses::default(),
+        };
+        let (plan, _) = inputs.compile();
         let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
         let topology = Arc::new(Topology::new(plan, &macs));
         let nat = nat::Nat::new(nat::Settings::with_seed(0), &[]);

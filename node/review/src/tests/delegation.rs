@@ -46,14 +46,14 @@ fn negated_subnet_opens_no_path_to_its_lan_with_a_missing_new_or_lost_prefix() {
         "firewall assertion by-interface reaches never",
     ]);
     for valid in [
-        valid.clone(),
+        plan::Operational::without_leases(valid.clone().into()),
         with_prefix(&valid, Some(NEW_PREFIX), &[OLD_PREFIX]),
         with_prefix(&valid, None, &[OLD_PREFIX]),
     ] {
-        let router = &valid.routers()[0];
+        let router = valid.router("pair").unwrap();
         let reviewer = NodeConfigReviewer {
             placeholders: &AddressPlaceholders::new(std::iter::empty(), "pair"),
-            valid: &valid,
+            valid: valid.committed(),
             router,
             node: &router.nodes[0],
         };

@@ -6,10 +6,10 @@ use super::*;
 use crate::matrix::reachability_matrix;
 
 fn matrix_of(valid: &Valid) -> ReachabilityReply {
-    let name = valid.routers()[0].name.as_str();
-    let leased = AddressPlaceholders::new([valid].into_iter(), name).with_placeholder_leases(valid);
-    let router = &leased.routers()[0];
-    reachability_matrix(&leased, router, &router.nodes[0]).unwrap()
+    let router = &valid.routers()[0];
+    let placeholders = AddressPlaceholders::new([valid].into_iter(), router.name.as_str());
+    let router = placeholders.with_placeholder_leases(router);
+    reachability_matrix(valid, &router, &router.nodes[0]).unwrap()
 }
 
 fn cell<'a>(matrix: &'a ReachabilityReply, from: &str, to: &str) -> &'a ReachabilityCell {

@@ -352,8 +352,8 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
     let committed = running::load_committed(&ctx.cluster.control.state(), &ctx.config_cache);
     let committed = committed
         .and_then(Result::ok)
-        .map(|it| errors_of(&it.valid));
-    let mut known = errors_of(&ctx.running_config.get().valid);
+        .map(|it| errors_of(it.valid.committed()));
+    let mut known = errors_of(ctx.running_config.get().valid.committed());
     known.extend(committed.unwrap_or_default());
     let known: Vec<_> = known.iter().map(ToString::to_string).collect();
     obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));

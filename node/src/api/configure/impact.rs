@@ -16,7 +16,7 @@ const MAX_LISTED_NAMES: usize = 8;
 
 /// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let now = ctx.running_config.get().config_without_leases.clone();
+    let now = ctx.running_config.get().valid.committed().clone();
     let name = &ctx.identity.router;
     let Some((old, new)) = now.router(name).zip(next.router(name)) else {
         return Vec::new();

@@ -22,9 +22,7 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
     }
     let (next, view) = (Arc::clone(next), ctx.clone());
     let compiling = runtime::blocking::run_memory_intensive(move || {
-        let leases = view.running_config.get().leases.clone();
-        let next = next.with_uplinks(&view.identity.router, &leases);
-        crate::api::flows::compile_forwarding_state(&view, &next)
+        crate::api::flows::compile_forwarding_state(&view, next)
     });
     let Some(Ok((topology, routing))) = compiling.await else {
         return Vec::new();

@@ -23,7 +23,7 @@ use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::valid::{
     BidirectionalNat, DelegatedSubnet, DhcpClient, DhcpRole, HostService, Ipv6Client, Ipv6Lease,
-    Pppoe, PppoeSession, RouterAdvertisement, Shaping,
+    Origin, Pppoe, PppoeSession, RouterAdvertisement, Shaping,
 };
 use crate::validate::view;
 use crate::value::Value;
@@ -277,5 +277,7 @@ section! {
             prefix_len: block.get(&PREFIX_LENGTH)?,
             utility: block.find(&PER_NODE_IP_ADDRESS)?,
         };
+        /// Whether the address is configured or learned.
+        origin: Origin = Origin::Configured;
     }
 }

@@ -15,7 +15,7 @@ use super::policy::{POLICY, referenced_policy};
 use super::{DESCRIPTION, Kind};
 use crate::candidate::Block;
 use crate::problem::Problem;
-use crate::valid::{Bgp, NodeInterface, Ospf, Pim, PolicyStatement};
+use crate::valid::{Bgp, NodeInterface, Origin, Ospf, Pim, PolicyStatement};
 use crate::validate::view;
 
 section! {
@@ -177,6 +177,8 @@ section! {
     derived {
         /// Where the static route sends its packets.
         target: StaticRouteTarget = read_route_target(block, router)?;
+        /// Whether the route is configured or learned.
+        origin: Origin = Origin::Configured;
     }
 }
 

@@ -10,7 +10,8 @@ use types::{InterfaceAddress, Name};
 use super::lease::LEASED_ROUTE_DISTANCE;
 use super::subnet_reference::host_in;
 use super::{
-    Address, DelegatedSubnet, NetworkInterface, Node, Router, StaticRoute, StaticRouteTarget, Valid,
+    Address, DelegatedSubnet, NetworkInterface, Node, Origin, Router, StaticRoute,
+    StaticRouteTarget,
 };
 
 const SUBNET_LENGTH: u8 = 64;
@@ -82,10 +83,8 @@ impl NetworkInterface {
 
     /// Whether `ip` is the interface's address in a delegated subnet.
     pub fn is_delegated_address(&self, ip: IpAddr) -> bool {
-        let subnets = self.delegated_subnets.iter();
-        subnets
-            .filter_map(DelegatedSubnet::router_address)
-            .any(|it| it == ip)
+        let mut addresses = self.addresses.iter();
+        addresses.any(|it| it.origin == Origin::Delegated && it.interface.ip == ip)
     }
 
     fn assign_delegated_subnets(
@@ -105,6 +104,7 @@ impl NetworkInterface {
                         utility: None,
                     },
                     gateway: None,
+                    origin: Origin::Delegated,
                 }));
         }
     }
@@ -155,26 +155,18 @@ impl Router {
                 distance: LEASED_ROUTE_DISTANCE,
                 target: StaticRouteTarget::Blackhole,
                 is_gateway_tracked: false,
+                origin: Origin::Delegated,
             });
         }
     }
-}
 
-impl Valid {
-    /// Gives the LANs of `router` their subnets of the prefixes in its uplinks' leases, and updates the settings that
-    /// refer to those subnets.
-    pub(super) fn apply_delegated_prefixes(&mut self, router: &str) {
-        for router in self
-            .routers
+    /// Gives the LANs their subnets of the prefixes in the uplinks' leases, and updates the settings that refer to those
+    /// subnets.
+    pub(super) fn add_delegated_prefixes(&mut self) {
+        self.nodes
             .iter_mut()
-            .filter(|it| it.name.as_str() == router)
-        {
-            router
-                .nodes
-                .iter_mut()
-                .for_each(Node::assign_delegated_subnets);
-            router.add_delegation_blackholes();
-            router.resolve_subnet_hosts();
-        }
+            .for_each(Node::assign_delegated_subnets);
+        self.add_delegation_blackholes();
+        self.resolve_subnet_hosts();
     }
 }

@@ -1,7 +1,5 @@
 //! What follows from the settings of a port.
 
-use std::net::IpAddr;
-
 use types::{MacAddr, Vrid};
 
 use super::{Address, DeviceInterface, NetworkInterface, Vrrp};
@@ -30,11 +28,7 @@ impl DeviceInterface {
             let allowed = interfaces.filter(|it| named.is_none_or(|vlan| vlan == it.vlan));
             let usable = allowed.filter(|interface| {
                 let mut addresses = interface.addresses.iter();
-                let is_from_provider = |ip: IpAddr| {
-                    ip.is_ipv6() && interface.ipv6_client.is_some()
-                        || interface.is_delegated_address(ip)
-                };
-                addresses.any(|it| can_send(it) && !is_from_provider(it.interface.ip))
+                addresses.any(|it| can_send(it) && it.origin == super::Origin::Configured)
             });
             usable.min_by_key(|it| it.vlan)
         };

@@ -1,4 +1,4 @@
-//! Adds the addresses, router and resolvers of an IPv6 uplink to a validated configuration.
+//! Adds the addresses, router and resolvers of an IPv6 uplink to a router.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -7,8 +7,8 @@ use types::{Giid, InterfaceAddress};
 
 use super::lease::{LEASED_ROUTE_DISTANCE, MIN_LEASED_MTU};
 use super::{
-    Address, ForwardingMethod, Ipv6Lease, NetworkInterface, NodeInterface, Router, StaticRoute,
-    StaticRouteTarget,
+    Address, ForwardingMethod, Ipv6Lease, NetworkInterface, NodeInterface, Origin, Router,
+    StaticRoute, StaticRouteTarget,
 };
 
 impl Ipv6Lease {
@@ -34,6 +34,7 @@ impl NetworkInterface {
                 utility: None,
             },
             gateway: lease.router.map(IpAddr::V6),
+            origin: Origin::Leased,
         }));
         if let Some(mtu) = lease.mtu.filter(|it| *it >= MIN_LEASED_MTU) {
             self.mtu = self.mtu.min(mtu);
@@ -113,6 +114,7 @@ impl Router {
                 via,
             },
             is_gateway_tracked: false,
+            origin: Origin::Leased,
         });
     }
 }

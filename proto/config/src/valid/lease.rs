@@ -1,4 +1,4 @@
-//! Adds the IPv4 leases of DHCP and PPPoE clients to a validated configuration.
+//! Adds the IPv4 leases of DHCP and PPPoE clients to a router.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,7 +8,7 @@ use types::{Giid, InterfaceAddress};
 
 use super::{
     Address, ForwardingMethod, NetworkInterface, NodeInterface, Router, ServiceRoute, StaticRoute,
-    StaticRouteTarget, Valid,
+    StaticRouteTarget,
 };
 
 /// The administrative distance of a route from a DHCP lease, which ranks below routes of BGP and OSPF.
@@ -17,6 +17,18 @@ pub(super) const LEASED_ROUTE_DISTANCE: u8 = 210;
 /// The smallest MTU that a DHCP lease can set, which is also the minimum of the `mtu` setting. Some cable modems
 /// wrongly offer an MTU of 576.
 pub(super) const MIN_LEASED_MTU: u16 = 1_280;
+
+/// Where an address or a static route comes from. In a [`Valid`](super::Valid), all are configured.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Origin {
+    /// The configuration names it.
+    #[default]
+    Configured,
+    /// The provider of an uplink has assigned it, by DHCP, PPP or a router advertisement.
+    Leased,
+    /// It follows from a delegated prefix.
+    Delegated,
+}
 
 /// The classless static routes of a lease: the gateway of each prefix, or `None` if it is on the link.
 pub type LeasedRoutes = BTreeMap<Ipv4Net, Option<Ipv4Addr>>;
@@ -48,49 +60,36 @@ impl LeasedAddress {
     }
 }
 
-impl StaticRoute {
-    /// Whether the route has the distance that [`Valid::with_leases`] gives to the routes of a DHCP lease.
-    pub const fn has_lease_distance(&self) -> bool {
-        self.distance == LEASED_ROUTE_DISTANCE
-    }
-}
-
-impl Valid {
-    /// Returns a copy of the configuration in which the DHCP clients of `router` have their leased addresses, gateways,
-    /// routes, MTUs and resolvers. A lease that overlaps another subnet of its node is left out, except for a PPPoE
-    /// address from a routed block.
-    #[must_use]
-    pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
-        let mut valid = self.clone();
-        let routers = valid.routers.iter_mut();
-        for router in routers.filter(|it| it.name.as_str() == router) {
-            let learns_resolvers = router.upstream_dns_servers.is_empty();
-            let mut added = Vec::new();
-            for (giid, lease) in leases {
-                let via = router.add_leased_address(*giid, lease, learns_resolvers);
-                if via.is_empty() {
-                    continue;
-                }
-                router.add_lease_to_adjacencies(lease, &via);
-                if learns_resolvers {
-                    router.add_upstream_resolvers(lease.resolvers.iter().copied().map(IpAddr::V4));
-                }
-                added.push((*giid, lease, via));
-            }
-            // Each lease is checked against the addresses of all leases, and against the routes of none.
-            let permitted: Vec<_> = added
-                .iter()
-                .map(|(giid, lease, _)| router.permitted_leased_routes(*giid, lease))
-                .collect();
-            for ((_, lease, via), permitted) in added.iter().zip(permitted) {
-                router.add_leased_routes(lease, via, permitted);
-            }
-        }
-        valid
-    }
-}
-
 impl Router {
+    /// Gives the DHCP and PPPoE clients their leased addresses, gateways, routes, MTUs and resolvers. A lease that
+    /// overlaps another subnet of its node is left out, except for a PPPoE address from a routed block.
+    pub(super) fn add_ipv4_leases(
+        &mut self,
+        leases: &BTreeMap<Giid, LeasedAddress>,
+        learns_resolvers: bool,
+    ) {
+        let mut added = Vec::new();
+        for (giid, lease) in leases {
+            let via = self.add_leased_address(*giid, lease, learns_resolvers);
+            if via.is_empty() {
+                continue;
+            }
+            self.add_lease_to_adjacencies(lease, &via);
+            if learns_resolvers {
+                self.add_upstream_resolvers(lease.resolvers.iter().copied().map(IpAddr::V4));
+            }
+            added.push((*giid, lease, via));
+        }
+        // Each lease is checked against the addresses of all leases, and against the routes of none.
+        let permitted: Vec<_> = added
+            .iter()
+            .map(|(giid, lease, _)| self.permitted_leased_routes(*giid, lease))
+            .collect();
+        for ((_, lease, via), permitted) in added.iter().zip(permitted) {
+            self.add_leased_routes(lease, via, permitted);
+        }
+    }
+
     /// The network-interfaces of all nodes.
     pub fn all_interfaces(&self) -> impl Iterator<Item = &NetworkInterface> {
         self.nodes
@@ -237,6 +236,7 @@ impl Router {
                         utility: None,
                     },
                     gateway: lease.gateway.map(IpAddr::V4),
+                    origin: Origin::Leased,
                 });
                 interface.dhcp_provider_addresses = lease.provider_addresses();
                 let mtu = lease.mtu.filter(|it| *it >= MIN_LEASED_MTU);
@@ -300,6 +300,7 @@ impl Router {
                     None => StaticRouteTarget::OnLink(via),
                 },
                 is_gateway_tracked: false,
+                origin: Origin::Leased,
             });
         }
     }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::Ipv6Net;
 use types::{Giid, MacAddr};
 
-use super::{DhcpRole, LeasedAddress, NetworkInterface, Router, Valid};
+use super::{DhcpRole, LeasedAddress, NetworkInterface, Router};
 
 /// The gateway of a PPPoE session whose provider names no usable address of its own: the dummy address of RFC 7600.
 /// Every packet goes to the access concentrator, so the address only identifies the next hop.
@@ -62,6 +62,16 @@ pub struct UplinkLeases {
     pub last_pppoe_resolvers: BTreeMap<Giid, Vec<Ipv4Addr>>,
 }
 
+impl UplinkLeases {
+    /// Only the leases of IPv4 DHCP clients.
+    pub fn of_dhcp(leases: impl IntoIterator<Item = (Giid, LeasedAddress)>) -> Self {
+        Self {
+            dhcp: leases.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+}
+
 impl NetworkInterface {
     /// Whether a provider assigns the interface's IPv4 address, by DHCP or PPPoE.
     pub const fn leases_ipv4(&self) -> bool {
@@ -74,29 +84,22 @@ impl NetworkInterface {
     }
 }
 
-impl Valid {
-    /// Returns a copy of the configuration in which the uplinks of `router` have what their providers assigned, and
-    /// its LANs have their subnets of the delegated prefixes. A lease for an interface without that client is ignored.
-    #[must_use]
-    pub fn with_uplinks(&self, router: &str, leases: &UplinkLeases) -> Self {
-        let Some(configured) = self.router(router) else {
-            return self.clone();
-        };
-        let learns_resolvers = configured.upstream_dns_servers.is_empty();
-        let mut valid = self.with_leases(router, &configured.ipv4_leases(leases));
-        let routers = valid.routers.iter_mut();
-        for router in routers.filter(|it| it.name.as_str() == router) {
-            router.add_pppoe_sessions(leases);
-            for (giid, lease) in &leases.ipv6 {
-                router.add_ipv6_lease(*giid, lease, learns_resolvers);
-            }
-        }
-        valid.apply_delegated_prefixes(router);
-        valid
-    }
-}
-
 impl Router {
+    /// Returns this configured router as it runs with `leases`: its uplinks have what their providers assigned, and its
+    /// LANs have their subnets of the delegated prefixes. A lease for an interface without that client is ignored.
+    #[must_use]
+    pub fn with_leases(&self, leases: &UplinkLeases) -> Self {
+        let learns_resolvers = self.upstream_dns_servers.is_empty();
+        let mut router = self.clone();
+        router.add_ipv4_leases(&self.ipv4_leases(leases), learns_resolvers);
+        router.add_pppoe_sessions(leases);
+        for (giid, lease) in &leases.ipv6 {
+            router.add_ipv6_lease(*giid, lease, learns_resolvers);
+        }
+        router.add_delegated_prefixes();
+        router
+    }
+
     /// The IPv4 lease of each DHCP and PPPoE client.
     fn ipv4_leases(&self, leases: &UplinkLeases) -> BTreeMap<Giid, LeasedAddress> {
         let lease_of = |interface: &NetworkInterface| {

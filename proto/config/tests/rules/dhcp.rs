@@ -1,8 +1,6 @@
 //! Rules for DHCP and the DNS forwarder, and the effect of a lease.
 
-use std::collections::BTreeMap;
-
-use config::valid::{ForwardingMethod, LeasedAddress};
+use config::valid::{ForwardingMethod, LeasedAddress, Origin, UplinkLeases};
 use types::Giid;
 
 use super::support::TestConfig;
@@ -147,14 +145,14 @@ fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
             resolvers: vec![gateway, gateway],
             ..LeasedAddress::default()
         };
-        valid.with_leases("pair", &BTreeMap::from([(Giid(2), lease)]))
+        valid.routers()[0].with_leases(&UplinkLeases::of_dhcp([(Giid(2), lease)]))
     };
-    assert_eq!(with("192.0.2.200/25"), valid);
-    let leased = with("203.0.113.50/24");
-    let router = &leased.routers()[0];
+    assert_eq!(with("192.0.2.200/25"), valid.routers()[0]);
+    let router = with("203.0.113.50/24");
     assert!(router.all_interfaces().all(|it| it.addresses.len() == 1));
     assert_eq!(router.upstream_dns_servers, [gateway]);
     assert_eq!(router.static_routes[0].prefix.to_string(), "0.0.0.0/0");
+    assert_eq!(router.static_routes[0].origin, Origin::Leased);
     assert!(
         matches!(&router.service_routes[0].forwarding_method, ForwardingMethod::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
     );

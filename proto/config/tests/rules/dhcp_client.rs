@@ -1,9 +1,7 @@
 //! Rules for the DHCP client's settings, and the effect of a lease's routes and MTU.
 
-use std::collections::BTreeMap;
-
 use config::Valid;
-use config::valid::{ForwardingMethod, LeasedAddress, Router, StaticRouteTarget};
+use config::valid::{ForwardingMethod, LeasedAddress, Router, StaticRouteTarget, UplinkLeases};
 use types::Giid;
 
 use super::support::TestConfig;
@@ -35,8 +33,8 @@ fn router_with_wan_lease(valid: &Valid, mtu: u16, prefixes: &[&str]) -> Router {
         mtu: Some(mtu),
         ..LeasedAddress::default()
     };
-    let leased = valid.with_leases("pair", &BTreeMap::from([(WAN_INTERFACE_ID, lease)]));
-    leased.routers().first().unwrap().clone()
+    let leases = UplinkLeases::of_dhcp([(WAN_INTERFACE_ID, lease)]);
+    valid.routers().first().unwrap().with_leases(&leases)
 }
 
 fn wan_mtu(router: &Router) -> u16 {

@@ -1,9 +1,6 @@
 //! Tests of peer paths without fixed addresses.
 
-use std::collections::BTreeMap;
-
-use config::Valid;
-use config::valid::LeasedAddress;
+use config::valid::{LeasedAddress, Router, UplinkLeases};
 use types::Giid;
 use types::peering::PeerConnectivity;
 
@@ -34,8 +31,8 @@ fn sites(branch: &[&str], hub: &[&str]) -> String {
     lines.join("\n")
 }
 
-fn adjacencies(valid: &Valid, router: &str) -> Vec<String> {
-    let all = valid.router(router).unwrap().adjacencies.iter();
+fn adjacencies(router: &Router) -> Vec<String> {
+    let all = router.adjacencies.iter();
     all.map(|it| format!("{} {} {:?}", it.local, it.remote, it.gateway))
         .collect()
 }
@@ -49,16 +46,25 @@ const DHCP_SPOKE: [&str; 2] = ["dhcp v4", "neighborhood net topology spoke"];
 #[test]
 fn dhcp_member_of_a_neighborhood_is_learned_and_uses_its_lease() {
     let valid = config::check(&sites(&DHCP_SPOKE, &FIXED_HUB)).unwrap();
-    assert_eq!(adjacencies(&valid, "hub"), ["198.51.100.2 0.0.0.0 None"]);
-    assert_eq!(adjacencies(&valid, "branch"), ["0.0.0.0 198.51.100.2 None"]);
+    assert_eq!(
+        adjacencies(valid.router("hub").unwrap()),
+        ["198.51.100.2 0.0.0.0 None"]
+    );
+    assert_eq!(
+        adjacencies(valid.router("branch").unwrap()),
+        ["0.0.0.0 198.51.100.2 None"]
+    );
     let lease = LeasedAddress {
         address: "203.0.113.50/24".parse().unwrap(),
         gateway: Some([203, 0, 113, 10].into()),
         ..LeasedAddress::default()
     };
-    let leased = valid.with_leases("branch", &BTreeMap::from([(Giid(2), lease)]));
+    let leased = valid
+        .router("branch")
+        .unwrap()
+        .with_leases(&UplinkLeases::of_dhcp([(Giid(2), lease)]));
     assert_eq!(
-        adjacencies(&leased, "branch"),
+        adjacencies(&leased),
         ["203.0.113.50 198.51.100.2 Some(203.0.113.10)"]
     );
 }
@@ -82,7 +88,10 @@ fn adjacency_may_learn_its_peer_but_needs_an_own_address_of_that_family() {
         &[FIXED_HUB[0], "adjacency 0.0.0.0 branch cost 1"],
     ))
     .unwrap();
-    assert_eq!(adjacencies(&valid, "hub"), ["198.51.100.2 0.0.0.0 None"]);
+    assert_eq!(
+        adjacencies(valid.router("hub").unwrap()),
+        ["198.51.100.2 0.0.0.0 None"]
+    );
     let problems = config::check(&sites(
         &branch,
         &[FIXED_HUB[0], "adjacency :: branch cost 1"],

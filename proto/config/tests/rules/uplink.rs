@@ -29,11 +29,7 @@ fn pppoe_site(lines: &[&str]) -> TestConfig {
 
 fn router_with(lines: &[&str], leases: &UplinkLeases) -> Router {
     let valid = pppoe_site(lines).validate().unwrap();
-    valid
-        .with_uplinks("pair", leases)
-        .router("pair")
-        .unwrap()
-        .clone()
+    valid.router("pair").unwrap().with_leases(leases)
 }
 
 fn wan(router: &Router) -> &NetworkInterface {
@@ -136,8 +132,9 @@ fn uses_assigned_address(lan_lines: &[&str], assigned: &str) -> bool {
     };
     let mut leases = UplinkLeases::default();
     leases.held_pppoe_addresses.insert(WAN_INTERFACE_ID, lease);
-    let valid = site.validate().unwrap().with_uplinks("pair", &leases);
-    let interfaces = valid.router("pair").unwrap().all_interfaces();
+    let valid = site.validate().unwrap();
+    let router = valid.router("pair").unwrap().with_leases(&leases);
+    let interfaces = router.all_interfaces();
     let mut uplinks = interfaces.filter(|it| it.giid == WAN_INTERFACE_ID);
     uplinks.all(|it| {
         it.addresses
