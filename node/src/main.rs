@@ -1,20 +1,6 @@
 //! The `tandem` binary: parses the command line and runs a node, a witness, the lab or a client command.
 //!
-//! Each top-level module imports only from the rows below its own, or from those to its right:
-//!
-//! ```text
-//! wiring witness args doctor   startup, and checks of the machine
-//! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
-//! monitoring telemetry snmp    alarms, events, metric history, OpenTelemetry, SNMP
-//! session_records rule_log     export as IPFIX, syslog and OTLP logs; the firewall log
-//! status                       read-only queries over `NodeView`
-//! redundancy quorum health     role placement, quorum loss, readiness
-//! dhcp                         DHCP and the DNS forwarder
-//! multicast                    IGMP, MLD and the multicast FIB
-//! replication routing records  session state, FRR, the journal and metric store
-//! configuration roles peer     running configuration, redundancy groups, peer messages
-//! process plan probe generate  configuration compilers and utilities
-//! ```
+//! `ARCHITECTURE.md` lists the modules, and which of them may import which.
 
 mod api;
 mod args;

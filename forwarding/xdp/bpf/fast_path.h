@@ -100,7 +100,7 @@ struct next_hop {
 #define HOOK_NATIVE 1
 #define HOOK_GENERIC 2
 #define HOOK_TC 4
-#define MAX_MISSED 8
+#define MAX_MISSED 8 /* misses in a row after which the socket filter stops claiming frames: another program can delete the qdisc */
 
 struct interface {
 	__u32 hooks; /* where frames that arrive here may be forwarded */

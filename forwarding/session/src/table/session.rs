@@ -177,6 +177,7 @@ impl Session {
     }
 
     /// The priority and DSCP that this node has derived from the firewall rules; `None` if it has not needed them yet.
+    /// They are not replicated, so the session record keeps its format, and revalidation applies a changed rule.
     pub const fn marking(&self) -> Option<Marking> {
         self.marking
     }

@@ -1,7 +1,8 @@
 //! One shard of the session table: leaves of adjacent IDs, including tombstones.
 //!
 //! A change touches one leaf regardless of the shard's size. Insertion and deletion never move the
-//! whole shard, and a shard shared with a snapshot copies only that leaf.
+//! whole shard, and a shard shared with a snapshot copies only that leaf. Shards grow leaf by leaf, because evenly
+//! spread IDs would make all of them reallocate together.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
