@@ -17,7 +17,7 @@ use config::valid::{Node, Router};
 use context::identity::NodeIdentity;
 use context::peer::PeerClient;
 use context::peer::server::PeerHandlers;
-use context::roles::recorded_epoch_for;
+use context::roles::{GroupRoles, recorded_epoch_for};
 use context::running::RunningConfig;
 use context::{NodeContext, Setup};
 use features::address_sets::AddressSets;
@@ -28,9 +28,8 @@ use plan::forwarding::DataPlaneProcessSettings;
 use plan::incremental::IncrementalCompiler;
 use plan::redundancy::GroupAssignment;
 use raft::Cluster;
-use raft_state::ControlState;
 use runtime::mailbox::mailbox;
-use runtime::{Clock, Subsystem, watch};
+use runtime::{Clock, Mailbox, Subsystem, watch};
 use types::GroupEpochGates;
 use wire::SharedHmacKey;
 
@@ -187,38 +186,27 @@ fn start_subsystems(
         IncrementalCompiler::new(process, &group_assignment, &identity.router, &identity.node)
             .compile(&running.valid, &running.fetched_addresses)?;
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    let tunnel_networks = StoredTunnelNetworks::load(&bootstrap.data_directory, clock);
-    data_plane
-        .routes()
-        .publish(tunnel_networks.initial_routing());
+    let tunnel_networks = restore_tunnel_networks(bootstrap, &data_plane, clock);
     let members = identity.node_ids();
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_if_no_spare_core(node, process.cores);
-    let state = cluster.control.state();
-    let planned = plan_redundancy_groups(
+    let peer = PeerClient {
+        site: identity.clone(),
+        cluster: cluster.clone(),
+    };
+    let (roles, role_events) = start_roles(
         bootstrap,
-        &identity,
+        &peer,
         (router, node),
-        &state,
-        &data_plane,
+        (&data_plane, gates),
         heartbeat_key,
-    );
-    let alone = state.highest_epoch().next_claimable_by(process.node);
-    let (roles, role_events) = local::start_redundancy(
-        planned.into_iter(),
-        alone,
-        gates,
-        &data_plane,
         clock,
         subsystem,
     )?;
     let running = watch::Sender::new(running);
     let node = NodeContext {
         bootstrap: Arc::new(bootstrap.clone()),
-        peer: PeerClient {
-            site: identity.clone(),
-            cluster: cluster.clone(),
-        },
+        peer,
         identity,
         clock,
         cluster,
@@ -248,26 +236,40 @@ fn start_subsystems(
     control_tasks::start(&parts, running, inputs, timelines, subsystem)
 }
 
-fn plan_redundancy_groups(
+/// Gives the stored networks of tunnels to `data_plane`, which must not forward yet.
+fn restore_tunnel_networks(
     bootstrap: &Bootstrap,
-    identity: &NodeIdentity,
-    (router, node): (&Router, &Node),
-    state: &ControlState,
     data_plane: &forwarding::Handle,
+    clock: Clock,
+) -> StoredTunnelNetworks {
+    let stored = StoredTunnelNetworks::load(&bootstrap.data_directory, clock);
+    data_plane.routes().publish(stored.initial_routing());
+    stored
+}
+
+fn start_roles(
+    bootstrap: &Bootstrap,
+    PeerClient { site, cluster }: &PeerClient,
+    (router, node): (&Router, &Node),
+    (data_plane, gates): (&forwarding::Handle, GroupEpochGates),
     heartbeat_key: &SharedHmacKey,
-) -> Vec<vrrp::GroupPlan> {
-    let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> anyhow::Result<(GroupRoles, Vec<Mailbox<vrrp::Event>>)> {
+    let state = cluster.control.state();
+    let peer_and_key = (site.peer().map(|peer| peer.id), heartbeat_key);
     let found = data_plane.interfaces().devices();
     let names = router.redundancy_groups.iter().map(|group| &group.name);
     let planned =
         plan::redundancy::groups_with_ids(router).filter_map(|group @ (_, configured)| {
             let seen = (
-                recorded_epoch_for(state, &configured.name, &names),
+                recorded_epoch_for(&state, &configured.name, &names),
                 state.cluster_version(),
             );
             plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
         });
-    planned.collect()
+    let alone = state.highest_epoch().next_claimable_by(site.id);
+    local::start_redundancy(planned, alone, gates, data_plane, clock, subsystem)
 }
 
 fn start_fabric(node: &NodeContext, heartbeat_key: &SharedHmacKey, subsystem: &mut Subsystem) {
