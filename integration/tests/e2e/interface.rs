@@ -1,22 +1,19 @@
 //! The public interface of the last release. Items may be added, and disappear only with a step in the changelog.
 
-use crate::TANDEM_BINARY;
-use anyhow::Context as _;
-use anyhow::Result;
-use anyhow::ensure;
-use config::schema;
-use config::schema::Item;
-use integration::release::missing_golden_lines;
-use integration::release::read_files_recursively;
-use lab::harness::Case;
-use lab::harness::case;
-use lab::sandbox::Sandbox;
-use prost_reflect::DescriptorPool;
-use prost_reflect::Kind;
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use config::schema;
+use config::schema::Item;
+use integration::release::{missing_golden_lines, read_files_recursively};
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use prost_reflect::{DescriptorPool, Kind};
+use serde_json::Value;
+
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(
     released_cli_api_and_config_interface_is_still_present

@@ -29,69 +29,60 @@ mod tunnel_peers;
 mod upgrade;
 mod web_server;
 
+use std::time::Duration;
+
 use administration::logout_revocation_and_timed_commit_hold_through_a_takeover;
-use anyhow::Context as _;
-use anyhow::Result;
-use broadband::cases::broadband_site_fails_over_from_a_dead_pppoe_port;
-use broadband::cases::broadband_site_follows_each_change_at_its_providers;
-use broadband::cases::broadband_site_is_not_protected_by_a_standby_with_a_dead_pppoe_port;
-use broadband::cases::broadband_site_keeps_its_session_and_prefix_in_a_cold_start;
-use broadband::cases::broadband_site_survives_a_failover_and_a_new_prefix;
-use broadband::cases::broadband_site_works_over_its_second_uplink;
-use broadband::cases::broadband_site_works_when_each_node_loses_a_different_link;
-use equipment::cases::broadband_site_is_protected_with_source_pruning;
-use equipment::cases::broadband_site_keeps_its_session_whichever_port_forwards_first;
-use equipment::cases::broadband_site_works_on_a_node_with_a_hung_disk;
-use equipment::cases::broadband_site_works_with_padded_frames;
-use equipment::cases::extended_site_works_while_both_disks_are_hung;
-use equipment::cases::hung_disk_on_the_active_node_stops_no_service;
-use equipment::cases::services_work_while_an_upload_fills_the_card;
-use equipment::cases::site_is_protected_behind_a_switch_that_returns_frames;
-use equipment::cases::source_mac_filter_is_reported;
-use equipment::cases::standby_that_boots_behind_blocked_ports_leaves_the_role;
-use fairness::guest_flooding_all_router_services_does_not_affect_other_hosts;
-use fairness::other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover;
-use lab::harness::Case;
-use lab::harness::case;
+use anyhow::{Context as _, Result};
+use broadband::cases::{
+    broadband_site_fails_over_from_a_dead_pppoe_port,
+    broadband_site_follows_each_change_at_its_providers,
+    broadband_site_is_not_protected_by_a_standby_with_a_dead_pppoe_port,
+    broadband_site_keeps_its_session_and_prefix_in_a_cold_start,
+    broadband_site_survives_a_failover_and_a_new_prefix,
+    broadband_site_works_over_its_second_uplink,
+    broadband_site_works_when_each_node_loses_a_different_link,
+};
+use equipment::cases::{
+    broadband_site_is_protected_with_source_pruning,
+    broadband_site_keeps_its_session_whichever_port_forwards_first,
+    broadband_site_works_on_a_node_with_a_hung_disk, broadband_site_works_with_padded_frames,
+    extended_site_works_while_both_disks_are_hung, hung_disk_on_the_active_node_stops_no_service,
+    services_work_while_an_upload_fills_the_card,
+    site_is_protected_behind_a_switch_that_returns_frames, source_mac_filter_is_reported,
+    standby_that_boots_behind_blocked_ports_leaves_the_role,
+};
+use fairness::{
+    guest_flooding_all_router_services_does_not_affect_other_hosts,
+    other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover,
+};
+use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
-pub(crate) use remote_site::REMOTE_SITE_HOST;
-pub(crate) use remote_site::RemoteSite;
+pub(crate) use remote_site::{REMOTE_SITE_HOST, RemoteSite};
 use run::SiteRun;
 use schedule::FaultSchedule;
 pub(crate) use schedule::Random;
-use scripted::a_dead_wan_port_on_the_standby_prevents_a_switchover;
-use scripted::a_node_with_damaged_data_can_take_over_again;
-use scripted::dead_provider_causes_no_failover;
-use scripted::dead_resolver_causes_no_failover;
-use scripted::dead_vlan_causes_a_failover;
-use scripted::dead_wan_port_causes_a_failover;
-use scripted::dhcp_uplink_without_transit_is_left;
-use scripted::expired_wan_lease_moves_traffic_to_the_second_uplink;
-use scripted::firewall_rules_hold_without_a_quorum;
-use scripted::foreign_vrrp_router_stops_no_service;
-use scripted::forwarding_a_large_port_range_does_not_divert_dns_replies;
-use scripted::link_that_cannot_receive_causes_a_failover;
-use scripted::missing_dnsmasq_causes_a_failover;
-use scripted::only_a_failed_node_is_replaced_after_a_refusal_or_carrier_loss;
-use scripted::port_forwards_follow_the_modem_to_another_subnet;
-use scripted::pppoe_uplink_without_ipv4_transit_is_left;
-use scripted::saturated_cpus_cause_no_failover;
-use scripted::services_recover_when_the_provider_renumbers_during_a_failover;
-use scripted::services_return_when_the_modem_changes_its_subnet;
-use scripted::services_survive_a_short_fixed_fault_schedule;
-use scripted::services_work_through_the_peer_when_each_node_loses_a_different_link;
-use scripted::site_recovers_when_the_resolver_fails_during_a_switch_outage;
-use scripted::sole_uplink_without_transit_is_reported;
-use scripted::wan_dhcp_lease_survives_a_clock_step;
-use scripted::wan_dhcp_lease_survives_an_ha_link_cut;
-use soak::soak_of_the_broadband_site;
-use soak::soak_of_the_extended_site;
-use std::time::Duration;
-pub(crate) use timeline::elapsed_since;
-pub(crate) use timeline::log_event;
-pub(crate) use topology::Dnsmasq;
-pub(crate) use topology::HOST_DEVICE;
-pub(crate) use topology::host_on;
+use scripted::{
+    a_dead_wan_port_on_the_standby_prevents_a_switchover,
+    a_node_with_damaged_data_can_take_over_again, dead_provider_causes_no_failover,
+    dead_resolver_causes_no_failover, dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
+    dhcp_uplink_without_transit_is_left, expired_wan_lease_moves_traffic_to_the_second_uplink,
+    firewall_rules_hold_without_a_quorum, foreign_vrrp_router_stops_no_service,
+    forwarding_a_large_port_range_does_not_divert_dns_replies,
+    link_that_cannot_receive_causes_a_failover, missing_dnsmasq_causes_a_failover,
+    only_a_failed_node_is_replaced_after_a_refusal_or_carrier_loss,
+    port_forwards_follow_the_modem_to_another_subnet, pppoe_uplink_without_ipv4_transit_is_left,
+    saturated_cpus_cause_no_failover,
+    services_recover_when_the_provider_renumbers_during_a_failover,
+    services_return_when_the_modem_changes_its_subnet,
+    services_survive_a_short_fixed_fault_schedule,
+    services_work_through_the_peer_when_each_node_loses_a_different_link,
+    site_recovers_when_the_resolver_fails_during_a_switch_outage,
+    sole_uplink_without_transit_is_reported, wan_dhcp_lease_survives_a_clock_step,
+    wan_dhcp_lease_survives_an_ha_link_cut,
+};
+use soak::{soak_of_the_broadband_site, soak_of_the_extended_site};
+pub(crate) use timeline::{elapsed_since, log_event};
+pub(crate) use topology::{Dnsmasq, HOST_DEVICE, host_on};
 use upgrade::upgrade_from_5876670c_keeps_connections_and_leases;
 
 /// The time limit of cases whose length an environment variable sets.
