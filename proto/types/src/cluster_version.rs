@@ -10,15 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct ClusterVersion(pub u32);
 
 impl ClusterVersion {
-    /// The formats of the first release.
-    pub const V13: Self = Self(13);
-    /// Adds the committed cluster version, and [extensions](crate::extensions).
-    pub const V14: Self = Self(14);
-    /// Adds the settings `sessions` and `ip-protocol`.
-    pub const V15: Self = Self(15);
-    /// Adds the settings for VLANs, destination NAT, several uplinks and local services.
-    pub const V16: Self = Self(16);
-    /// Adds firewall rules, assertions, and address and port sets.
+    /// The newest version of release 0.2.0.
     pub const V17: Self = Self(17);
     /// Adds hosts, and the settings and requests of the safe defaults.
     pub const V18: Self = Self(18);
@@ -31,7 +23,7 @@ impl ClusterVersion {
 /// Version 13, which applies until a cluster commits a version.
 impl Default for ClusterVersion {
     fn default() -> Self {
-        Self::V13
+        Self(13)
     }
 }
 

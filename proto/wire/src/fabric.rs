@@ -40,8 +40,7 @@ pub enum RelayReason {
     /// The frame belongs to a node whose own link on the interface is down, and which sends and receives through the
     /// other node's link instead.
     SharedLink,
-    /// As `SharedLink`, for an outgoing frame that must pass the shaping queue with this mark. Only a configuration of
-    /// cluster version 17 has such queues.
+    /// As `SharedLink`, for an outgoing frame that must pass the shaping queue with this mark.
     ShapedLink(QueueMark),
     /// The receiving node owns the frame's session.
     SessionOwner,

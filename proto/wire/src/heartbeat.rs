@@ -5,7 +5,7 @@
 //!  epoch 8 │ sent at ns 8 │ echo: boot 8, sent at ns 8, held ns 8 │ sources: count 1, each 1+4/16
 //!  penalty 2 (only when it is not 0, or something follows)
 //!  switchover reason 1 (only when the sender has released its role, or something follows: then 0 is none)
-//!  extensions (from cluster version 14; see `types::extensions`)
+//!  extensions (see `types::extensions`)
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //! All numbers are big-endian. Anything else is refused as a whole, with a reason that is counted.

@@ -120,7 +120,7 @@ impl Capabilities {
     pub const ENCRYPTION: Self = Self(1 << 6);
     /// Support for session inventories, which list a router's sessions after a takeover.
     pub const SESSION_INVENTORY: Self = Self(1 << 7);
-    /// Support for sessions inside the UDP flow of a path. 
+    /// Support for sessions inside the UDP flow of a path.
     pub const MULTIPLEXING: Self = Self(1 << 8);
     /// Support for hellos that name the sender's interface, and for reports of a lost carrier.
     pub const NAMED_PATHS: Self = Self(1 << 9);

@@ -10,7 +10,7 @@
 //!
 //! Integers are little-endian base 128, with the high bit as continuation flag.
 //!
-//! From cluster version 14, [`Extensions`] may follow. Tables store and checksum the bytes as they
+//! [`Extensions`] may follow. Tables store and checksum the bytes as they
 //! arrived, so a field that this build skips causes no divergence.
 
 mod peering;
