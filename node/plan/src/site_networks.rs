@@ -17,6 +17,9 @@ use types::{Giid, Name};
 
 use super::service_routes::{peers_of, route_priority};
 
+/// A configured route at the distance of leased routes is a fallback like them, and takes no private traffic to an uplink.
+const FALLBACK_DISTANCE: u8 = 210;
+
 /// A service with its routes on one router.
 pub struct RoutedService<'a> {
     pub service: &'a Service,
@@ -149,6 +152,7 @@ impl<'a> Site<'a> {
         let routes = self.router.static_routes.iter().filter(|route| {
             route.prefix.prefix_len() > 0
                 && route.origin == Origin::Configured
+                && route.distance != FALLBACK_DISTANCE
                 && interfaces_of_route(route).any(|it| self.uplinks.contains(&it))
         });
         subnets.chain(routes.map(|it| it.prefix.trunc()))

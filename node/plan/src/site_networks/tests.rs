@@ -71,19 +71,17 @@ R routing default-instance static-route 198.19.40.0/24 1 next-hop 192.0.2.9
 
 #[test]
 fn only_a_longer_static_route_places_a_part_on_an_uplink() {
-    // A configured route counts even at the distance of leased ones.
-    for distance in [5, 210] {
+    for (distance, private, public) in [
+        (5, "198.19.8.9", "198.19.8.129"),
+        (210, "198.19.8.9 198.19.8.129", ""),
+    ] {
         let route = |prefix| {
             format!(
                 "R routing default-instance static-route {prefix} {distance} next-hop-interface a one\n"
             )
         };
         let routes = [route("198.19.8.0/24"), route("198.19.8.128/25")].concat();
-        assert_private(
-            &config_with(&[TUNNEL, &routes]),
-            "198.19.8.9",
-            "198.19.8.129",
-        );
+        assert_private(&config_with(&[TUNNEL, &routes]), private, public);
     }
     let leased = two_uplinks_with_leases(TUNNEL, |one, _| {
         one.routes
