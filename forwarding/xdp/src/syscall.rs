@@ -362,10 +362,55 @@ struct LoadAttr {
     name: [u8; 16],
     ifindex: u32,
     attach_type: u32,
+    types: u32,
+    function_size: u32,
+    functions: u64,
+    function_count: u32,
+    _line_size: u32,
+}
+
+/// The `union bpf_attr` layout of `BPF_BTF_LOAD`.
+#[repr(C)]
+struct LoadTypesAttr {
+    types: u64,
+    _log: u64,
+    size: u32,
+    _unused: [u32; 3],
+}
+
+/// Gives the BTF of a program to the kernel.
+pub(crate) fn load_types(btf: &[u8]) -> io::Result<OwnedFd> {
+    const BPF_BTF_LOAD: libc::c_long = 18;
+    let mut attr = LoadTypesAttr {
+        types: btf.as_ptr() as u64,
+        _log: 0,
+        size: u32::try_from(btf.len()).map_err(io::Error::other)?,
+        _unused: [0; 3],
+    };
+    // SAFETY: the address points to `size` bytes.
+    let types = unsafe { sys_bpf(BPF_BTF_LOAD, &mut attr) }?;
+    // SAFETY: the descriptor was just opened, and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(types) })
+}
+
+/// A program that is ready to be loaded.
+pub(crate) struct LinkedProgram {
+    pub(crate) code: Vec<[u8; 8]>,
+    pub(crate) types: OwnedFd,
+    /// The first instruction and the type of each function. With these the verifier checks a global function once;
+    /// without them it does so for each call, which takes seconds.
+    pub(crate) functions: Vec<[u32; 2]>,
 }
 
 /// Loads an XDP program that is bound to a device, and attaches it in the driver. Returns the link.
-pub(crate) fn attach_device_bound_xdp(code: &[[u8; 8]], ifindex: u32) -> io::Result<OwnedFd> {
+pub(crate) fn attach_device_bound_xdp(
+    LinkedProgram {
+        code,
+        types,
+        functions,
+    }: &LinkedProgram,
+    ifindex: u32,
+) -> io::Result<OwnedFd> {
     const BPF_PROG_LOAD: libc::c_long = 5;
     const BPF_LINK_CREATE: libc::c_long = 28;
     const BPF_PROG_TYPE_XDP: u32 = 6;
@@ -382,8 +427,13 @@ pub(crate) fn attach_device_bound_xdp(code: &[[u8; 8]], ifindex: u32) -> io::Res
         name: map_name("fast_path"),
         ifindex,
         attach_type: BPF_XDP,
+        types: fd_number(types.as_fd())?,
+        function_size: 8,
+        functions: functions.as_ptr() as u64,
+        function_count: u32::try_from(functions.len()).map_err(io::Error::other)?,
+        _line_size: 0,
     };
-    // SAFETY: the addresses point to `instruction_count` instructions and to a C string.
+    // SAFETY: the addresses point to `instruction_count` instructions, a C string and `function_count` records.
     let program = unsafe { sys_bpf(BPF_PROG_LOAD, &mut attr) }?;
     // SAFETY: the descriptor was just opened, and has no other owner.
     let program = unsafe { OwnedFd::from_raw_fd(program) };

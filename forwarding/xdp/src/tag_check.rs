@@ -12,7 +12,7 @@ use aya::maps::Map;
 use aya_obj::Object;
 use aya_obj::btf::{Btf, BtfKind};
 
-use crate::syscall::attach_device_bound_xdp;
+use crate::syscall::{LinkedProgram, attach_device_bound_xdp, load_types};
 
 /// One BPF instruction.
 pub(crate) type Instruction = [u8; 8];
@@ -20,8 +20,8 @@ pub(crate) type Instruction = [u8; 8];
 /// Attaches the XDP program with the check for hidden VLAN tags.
 pub(crate) struct TagCheckedProgram {
     maps: BTreeMap<String, OwnedFd>,
-    /// The linked program; empty until its first use, because reading the kernel's BTF takes time.
-    code: Vec<Instruction>,
+    /// `None` until its first use, because reading the kernel's BTF takes time.
+    linked: Option<LinkedProgram>,
 }
 
 impl TagCheckedProgram {
@@ -39,8 +39,7 @@ impl TagCheckedProgram {
                 maps.insert(name.to_owned(), data.fd().as_fd().try_clone_to_owned()?);
             }
         }
-        let code = Vec::new();
-        Ok(Self { maps, code })
+        Ok(Self { maps, linked: None })
     }
 
     /// Attaches the program `name` of `object` in the driver of a device, until the returned link is closed.
@@ -50,14 +49,21 @@ impl TagCheckedProgram {
         name: &str,
         ifindex: u32,
     ) -> io::Result<OwnedFd> {
-        if self.code.is_empty() {
-            self.code = [tag_check()?, self.link(object, name)?].concat();
-        }
-        attach_device_bound_xdp(&self.code, ifindex)
+        let linked = self
+            .linked
+            .take()
+            .map_or_else(|| self.link(object, name), Ok)?;
+        attach_device_bound_xdp(self.linked.insert(linked), ifindex)
     }
 
-    fn link(&self, object: &[u8], name: &str) -> io::Result<Vec<Instruction>> {
+    fn link(&self, object: &[u8], name: &str) -> io::Result<LinkedProgram> {
+        let mut code = tag_check()?;
         let mut object = Object::parse(object).map_err(io::Error::other)?;
+        // A kernel that has the function of the tag check knows every kind of type.
+        let btf = object
+            .fixup_and_sanitize_btf(|| Some(|_| true))
+            .map_err(io::Error::other)?;
+        let types = load_types(&btf.ok_or(io::ErrorKind::NotFound)?.to_bytes())?;
         let sections = object.functions.keys().map(|it| it.0).collect();
         let definitions = std::mem::take(&mut object.maps);
         let maps = definitions.iter().map(|(name, definition)| {
@@ -71,10 +77,26 @@ impl TagCheckedProgram {
         object.relocate_calls(&sections).map_err(io::Error::other)?;
         let program = object.programs.get(name);
         let function = program.and_then(|it| object.functions.get(&it.function_key()));
-        let code = function.ok_or(io::ErrorKind::NotFound)?.instructions.iter();
-        Ok(code
-            .map(|it| instruction(it.code, (it.dst_reg(), it.src_reg()), it.off, it.imm))
-            .collect())
+        let function = function.ok_or(io::ErrorKind::NotFound)?;
+        // The tag check becomes the start of the first function, and moves the others.
+        let shift = u32::try_from(code.len()).map_err(io::Error::other)?;
+        let start = |offset| if offset == 0 { 0 } else { offset + shift };
+        let functions = function
+            .func_info
+            .func_info
+            .iter()
+            .map(|it| [start(it.insn_off), it.type_id])
+            .collect();
+        let instructions = function.instructions.iter();
+        code.extend(
+            instructions
+                .map(|it| instruction(it.code, (it.dst_reg(), it.src_reg()), it.off, it.imm)),
+        );
+        Ok(LinkedProgram {
+            code,
+            types,
+            functions,
+        })
     }
 }
 
