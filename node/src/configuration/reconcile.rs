@@ -1,6 +1,6 @@
 //! Applies the control group's committed state to this node: configurations, epochs and NAT port blocks.
 //!
-//! [`features::sessions::install`] does the same for the state group.
+//! [`features::sessions`] does the same for the state group.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
