@@ -17,6 +17,13 @@ use crate::peer::run_for_stdout;
 
 const ROUTER_INNER_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 254);
 const LAN: &str = "192.0.2.0/24";
+/// The service for the Internet does not cover the tunnel's subnet.
+const TUNNEL_SERVICE_CONFIG: &str = "\
+config authority service vpn address 198.51.100.0/24
+config authority service vpn access-policy lan permission allow
+config authority router pair service-route vpn service-name vpn
+config authority router pair service-route vpn use-learned-routes true
+";
 /// The only cipher that the stock ends accept, so that both routers use the same.
 const ESP_PROPOSAL: &str = "aes128gcm16";
 
@@ -105,6 +112,7 @@ impl Vpn {
         lines
             .iter()
             .flat_map(|it| ["config authority router pair ", it, "\n"])
+            .chain([TUNNEL_SERVICE_CONFIG])
             .collect()
     }
 
