@@ -56,7 +56,7 @@ pub struct AddressSets {
     state: watch::Sender<AddressSetState>,
     merged: watch::Sender<MergedSets>,
     fetched: watch::Sender<FetchedAddresses>,
-    /// The hash of the peer's [`AddressListIndex`], as sent in its last request.
+    /// The hash of the peer's index of copies, as sent in its last request.
     peer_index_digest: watch::Sender<u64>,
     lookups: watch::Sender<lookups::PendingLookups>,
 }

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-pub use client_link::DataPlaneConnector;
+pub(crate) use client_link::DataPlaneConnector;
 use config::bootstrap::{Hook, HookEvent};
 use context::faults::FaultCheck;
 use context::roles::GroupRoles;

@@ -39,7 +39,7 @@ type SocketFlow = (Protocol, Endpoint, u16);
 /// Opens TCP and UDP sockets that connect through the data plane. It works only on the thread that called
 /// [`Self::enter_namespace`].
 #[derive(Clone)]
-pub struct DataPlaneConnector {
+pub(crate) struct DataPlaneConnector {
     open_flows: watch::Sender<BTreeSet<SocketFlow>>,
 }
 

@@ -11,7 +11,7 @@ use super::{DhcpOptions, DhcpPool, DhcpServer};
 pub enum DhcpRole {
     /// The interface does not use DHCP.
     Disabled,
-    /// The interface is a DHCP client. It has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases)
+    /// The interface is a DHCP client. It has no IPv4 address until [`Router::with_leases`](super::Router::with_leases)
     /// adds one.
     Client,
     /// The interface relays DHCP requests to other servers.
