@@ -263,12 +263,10 @@ impl Machine {
         }
         self.has_returned_frames = faults.contains(&NodeFault::SwitchReturnsFrames);
         if devices.contains(&HA_DEVICE) && !faults.contains(&NodeFault::BootWithoutHaAddress) {
+            let address = ha_address(self.member);
             run_on_host(
                 host,
-                &format!(
-                    "ip address replace {}/24 dev {HA_DEVICE}",
-                    ha_address(self.member)
-                ),
+                &format!("ip address replace {address}/24 dev {HA_DEVICE}"),
             )?;
         }
         Ok(())

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::config::{self, HUB_WAN};
 use super::faults::{Fault, RestartTarget, StopSignal};
 use super::flow::{Flow, POLL_INTERVAL, Transport};
-use super::layout::{HUB, HubForm, Site, SitesSpec};
+use super::layout::{HUB, HubForm, LineSpec, Site, SitesSpec};
 use super::network::Network;
 use super::plaintext::UplinkCapture;
 use super::router::{HA_DEVICE, Router, router_host, single_node_router};
@@ -307,7 +307,7 @@ impl<'a> SitesRun<'a> {
     fn start_branches(&mut self, directory: &Path) -> Result<()> {
         for branch in self.spec.branches() {
             let name = branch.name();
-            let lines = self.spec.lines_of(branch).map(|it| it.name());
+            let lines = self.spec.lines_of(branch).map(LineSpec::name);
             let host = lines.fold(router_host(&name, &name), |host, it| host.port(&it, &it));
             let spec = single_node_router(&name).config(&config::branch_config(self.spec, branch));
             let router = Router::start_first(&spec, &host, &self.network.switch, directory)?;
