@@ -69,7 +69,8 @@ fn expect_fast_takeover(sandbox: &Sandbox, fail: impl Fn(&Pair, Side) -> Result<
         let failed_at = unix_nanos();
         fail(&pair, active)?;
         let timeline = wait::until("the takeover", || {
-            Ok(pair.ha_status(standby)?.failovers.pop())
+            let newest = pair.ha_status(standby)?.failovers.pop();
+            Ok(newest.filter(|it| it.takeover_decided_ns >= Some(failed_at)))
         })?;
         let times = timeline
             .peer_loss_detected_ns

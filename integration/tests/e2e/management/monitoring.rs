@@ -219,6 +219,14 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
             .eq(["1", "0"]))
     })?;
 
+    let failover_figures = |pair: &Pair| -> Result<Vec<f64>> {
+        let stats = show_rows(pair, second, "stats ha failover", "stats")?;
+        let values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
+        Ok(values.collect())
+    };
+    // Of two nodes that start at the same instant, both take the role before one yields.
+    let earlier_takeovers = failover_figures(&pair)?.into_iter().next().unwrap_or(0.0);
+
     let (before, _) = history(&pair, first, first)?;
     pair.fail_over(first, Fault::PowerCut)?;
     let (copy, _) = history(&pair, second, first)?;
@@ -229,11 +237,15 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         before.len()
     );
     wait::until_true("the figures of that takeover", || {
-        let stats = show_rows(&pair, second, "stats ha failover", "stats")?;
-        let values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
-        Ok(
-            matches!(values.collect::<Vec<_>>()[..], [1.0, detected, all, ..] if 0.0 < detected && detected < all),
-        )
+        let figures = failover_figures(&pair)?;
+        let [count, detected, all, ..] = figures[..] else {
+            return Ok(false);
+        };
+        ensure!(
+            matches!(count - earlier_takeovers, 1.0) && 0.0 < detected && detected < all,
+            "{figures:?} after {earlier_takeovers} takeovers"
+        );
+        Ok(true)
     })?;
     run_shell(&pair, second, &["show version node all"])?
         .expect_exit(6, &["Answered by", "no reply from node"])?;
