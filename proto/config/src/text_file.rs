@@ -22,7 +22,7 @@ pub enum ReadError {
         "it is {0}, not a file: name the file that holds the text, or save the text to one first"
     )]
     NotAFile(&'static str),
-    /// The line with this number is not valid UTF-8.
+    /// The line with this number is not valid UTF-8, or has a NUL, as UTF-16 without a byte order mark does.
     #[error("line {0} is not text in UTF-8: save the file in that encoding")]
     NotText(usize),
     /// Reading the file failed with an I/O error.
@@ -39,10 +39,10 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
         return Err(ReadError::TooLong { limit });
     }
     let (text, _, is_malformed) = UTF_8.decode(&bytes);
-    if is_malformed {
+    if is_malformed || text.contains('\0') {
         let valid = text
             .chars()
-            .take_while(|it| *it != char::REPLACEMENT_CHARACTER);
+            .take_while(|it| !matches!(*it, char::REPLACEMENT_CHARACTER | '\0'));
         return Err(ReadError::NotText(
             1 + valid.filter(|it| *it == '\n').count(),
         ));

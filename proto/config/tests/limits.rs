@@ -188,4 +188,6 @@ fn read_text_enforces_the_size_limit_and_checks_the_encoding() {
     }
     let cut_utf16 = read_text(&b"\xff\xfe\n\0Z"[..], 10);
     assert!(matches!(cut_utf16, Err(ReadError::NotText(2))));
+    let unmarked_utf16 = read_text(&b"#\0\n\0"[..], 10);
+    assert!(matches!(unmarked_utf16, Err(ReadError::NotText(1))));
 }
