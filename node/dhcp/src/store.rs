@@ -88,7 +88,12 @@ impl<T> LeaseStore<T> {
                     table.assume_hosts_hold_unknown_leases(now, lease_ms);
                 }
                 Some(error) => {
-                    tracing::warn!(%error, file = %path.display(), "cannot read the DHCP leases");
+                    // A node that has just joined has no file either.
+                    if error.kind() == io::ErrorKind::NotFound {
+                        tracing::info!(file = %path.display(), "no DHCP lease file; waiting for the peer's leases");
+                    } else {
+                        tracing::warn!(%error, file = %path.display(), "cannot read the DHCP leases");
+                    }
                     table.mark_file_lost(now, lease_ms);
                 }
             }
