@@ -64,7 +64,8 @@ fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
         (
             "203.0.113.10",
             "access-denied",
-            "in tenant lan by the rule 'deny by default'.\nRules that admit other sources: allow staff",
+            "in tenant lan by the rule 'deny by default'.\nRules that admit other sources: allow staff.\n\
+             To connect the networks, add a firewall rule with 'ingress-interface lan', 'destination subnet:wan'",
         ),
     ] {
         client.send_to(b"x", (target, 99))?;

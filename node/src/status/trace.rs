@@ -161,11 +161,16 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
     let has_listener = protocol.is_icmp() || trace.receiving_tunnel.is_some();
     match reason {
-        DropReason::AccessDenied => format!(
-            "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.",
-            src.ip,
-            allowing_rule_names_text(trace)
-        ),
+        DropReason::AccessDenied => {
+            // An explicit deny entry does not yield to such a rule.
+            let advice = (rule == "deny by default").then(|| suggest_rule(ctx, trace, dst.ip));
+            format!(
+                "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.{}",
+                src.ip,
+                allowing_rule_names_text(trace),
+                text_or_empty(advice)
+            )
+        }
         DropReason::FirewallDropped => {
             format!("The first matching rule is '{rule}'. The sender gets no reply.")
         }
@@ -173,7 +178,11 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
             "The first matching rule is '{rule}'. The sender gets a TCP reset or an ICMP error."
         ),
         DropReason::EncryptionRequired => explain_unencrypted_wan_drop(key),
-        DropReason::InnerDestination => explain_internal_to_uplink_drop(ctx, trace, dst.ip),
+        DropReason::InnerDestination => format!(
+            "{} is in an inner network, to which service {service} does not deliver.{}",
+            dst.ip,
+            suggest_rule(ctx, trace, dst.ip)
+        ),
         DropReason::UnsolicitedInbound if trace.is_for_router && has_listener => format!(
             "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
             dst.ip
@@ -248,26 +257,23 @@ fn allowing_rule_names_text(trace: &Trace) -> String {
     }
 }
 
-fn explain_internal_to_uplink_drop(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
-    format!(
-        "{destination} is in an inner network, to which service {} does not deliver.\nTo connect the networks, \
-         add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
-        text_or_empty(trace.service.as_ref()),
-        text_or_empty(trace.ingress.as_ref()),
-        destination_for_suggested_rule(ctx, destination)
-    )
-}
-
-/// The `destination` value for a suggested firewall rule: the connected subnet that contains `address`, or else
-/// `address` itself.
-fn destination_for_suggested_rule(ctx: &NodeView, address: IpAddr) -> String {
+/// A new line with the firewall rule that admits the flow. The rule names the connected subnet that contains
+/// `destination`, if there is one.
+fn suggest_rule(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
     let valid = ctx.valid_config();
     let router = valid.router(&ctx.identity.router).into_iter();
     let connected = router.flat_map(Router::all_interfaces).find(|it| {
         let mut subnets = it.addresses.iter().filter_map(|it| it.interface.subnet());
-        subnets.any(|it| it.contains(&address))
+        subnets.any(|it| it.contains(&destination))
     });
-    connected.map_or_else(|| address.to_string(), |it| format!("subnet:{}", it.name))
+    format!(
+        "\nTo connect the networks, add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
+        text_or_empty(trace.ingress.as_ref()),
+        connected.map_or_else(
+            || destination.to_string(),
+            |it| format!("subnet:{}", it.name)
+        )
+    )
 }
 
 fn trace_notes(trace: &Trace, is_candidate: bool) -> Vec<String> {
