@@ -253,16 +253,13 @@ fn attach_xdp(
     if strips_vlan_tags(name) && !is_untagged {
         return Err(NO_XDP_REASON_HIDDEN_VLAN_TAGS.to_owned());
     }
-    if is_veth {
-        match program.attach_xdp_with_tag_check(ifindex) {
-            Ok(()) => return Ok(AttachMode::Driver),
-            Err(_) if is_untagged => {}
-            Err(error) => {
-                return Err(format!(
-                    "the veth has no native XDP that sees VLAN tags, which needs Linux 6.8 with BTF and a small MTU ({error})"
-                ));
-            }
-        }
+    if is_veth && !is_untagged {
+        let attached = program.attach_xdp_with_tag_check(ifindex);
+        return attached.map(|()| AttachMode::Driver).map_err(|error| {
+            format!(
+                "the veth has no native XDP that sees VLAN tags, which needs Linux 6.8 with BTF and a small MTU ({error})"
+            )
+        });
     }
     let native = attach_hook(program, ifindex, AttachMode::Driver);
     if native.is_ok() || !is_untagged {
