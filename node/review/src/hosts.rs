@@ -1,7 +1,6 @@
 //! Gives each host that the policy names a placeholder address in every subnet where it could be.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::Valid;
@@ -15,7 +14,12 @@ const MAX_PLACEHOLDERS: usize = 250_000;
 
 /// The placeholders of each host. Its MAC addresses are part of its key, so that a change of them is a change of access.
 #[derive(Default)]
-pub(super) struct HostPlaceholders(BTreeMap<(Name, Vec<MacAddr>), Arc<RangeSet>>);
+pub(super) struct HostPlaceholders {
+    by_host: BTreeMap<(Name, Vec<MacAddr>), Arc<RangeSet>>,
+    /// The placeholders of each subnet, by the free address below them. Other hosts can have those addresses, and the
+    /// policy treats them like that one.
+    pub(super) by_neighbor: BTreeMap<u128, RangeSet>,
+}
 
 impl HostPlaceholders {
     /// Takes addresses downwards from the end of each subnet's upper half, except those that the policy names singly.
@@ -51,35 +55,40 @@ impl HostPlaceholders {
         }
         let per_subnet = MAX_PLACEHOLDERS / subnets.len().max(1);
         let mut waiting: VecDeque<_> = hosts.values_mut().collect();
+        let mut by_neighbor = BTreeMap::new();
         for subnet in subnets {
             let (first, last) = (
                 address_key(subnet.network()),
                 address_key(subnet.broadcast()),
             );
-            let upper = (first.midpoint(last)..last).rev().map(address_from_key);
-            let free = upper.filter(|it: &IpAddr| !taken.contains(it));
-            let mut placed = 0;
-            for (addresses, address) in waiting.iter_mut().zip(free.take(per_subnet)) {
-                addresses.push(IpNet::from(address));
-                placed += 1;
+            let is_free = |it: &u128| !taken.contains(&address_from_key(*it));
+            let free = (first.midpoint(last)..last).rev().filter(is_free);
+            let placed: Vec<_> = free.take(per_subnet.min(waiting.len())).collect();
+            for (addresses, key) in waiting.iter_mut().zip(&placed) {
+                addresses.push(IpNet::from(address_from_key(*key)));
             }
-            waiting.rotate_left(placed);
+            waiting.rotate_left(placed.len());
+            if let Some(neighbor) = placed.last().and_then(|it| (first..*it).rfind(is_free)) {
+                by_neighbor.insert(neighbor, placed.iter().map(|it| (*it, *it)).collect());
+            }
         }
         let sets = hosts.into_iter();
-        Self(
-            sets.map(|(key, it)| (key, Arc::new(RangeSet::of_prefixes(it))))
+        Self {
+            by_host: sets
+                .map(|(key, it)| (key, Arc::new(RangeSet::of_prefixes(it))))
                 .collect(),
-        )
+            by_neighbor,
+        }
     }
 
     /// The placeholders of the hosts of `valid`, by name.
     pub(super) fn of(&self, valid: &Valid) -> impl Iterator<Item = (Name, Arc<RangeSet>)> {
         let hosts = valid.authority().firewall.hosts.iter();
-        hosts.filter_map(|it| Some((it.name.clone(), Arc::clone(self.0.get(&key_of(it))?))))
+        hosts.filter_map(|it| Some((it.name.clone(), Arc::clone(self.by_host.get(&key_of(it))?))))
     }
 
     pub(super) fn descriptions(&self) -> impl Iterator<Item = (RangeSet, String)> {
-        self.0.iter().map(|((name, macs), set)| {
+        self.by_host.iter().map(|((name, macs), set)| {
             let macs: Vec<_> = macs.iter().map(ToString::to_string).collect();
             (
                 RangeSet::clone(set),

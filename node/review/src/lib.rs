@@ -127,7 +127,7 @@ impl NodeConfigReviewer<'_> {
             (old.distinguishes_egresses, site.distinguishes_egresses) = (is_needed, is_needed);
         }
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
-        let formatter = FlowFormatter::new(&sites, placeholders.placeholder_descriptions());
+        let formatter = placeholders.formatter(&sites);
         let (mut analysis, mut review) = (PolicyAnalyzer::new(&sites), ConfigReview::default());
         let reach = analysis.analyze(&site);
         review.problems = self.check_assertions(&mut analysis, &reach, &formatter);

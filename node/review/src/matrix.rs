@@ -7,9 +7,7 @@ use proto::ops::{ReachabilityCell, ReachabilityNetwork, ReachabilityReply};
 use types::Giid;
 
 use super::sites::AddressPlaceholders;
-use crate::analysis::{
-    AnalysisInput, DestinationNetwork, FlowFormatter, NetworkAccess, PolicyAnalyzer,
-};
+use crate::analysis::{AnalysisInput, DestinationNetwork, NetworkAccess, PolicyAnalyzer};
 
 /// The most network-interfaces in the table, whose size is the square of their number.
 const MAX_NETWORKS: usize = 64;
@@ -33,7 +31,7 @@ pub fn reachability_matrix(
         distinguishes_egresses: true,
         ..placeholders.analysis_input(valid, router, node)
     };
-    let formatter = FlowFormatter::new(&[&input], placeholders.placeholder_descriptions());
+    let formatter = placeholders.formatter(&[&input]);
     let mut analyzer = PolicyAnalyzer::new(&[&input]);
     let reach = analyzer.analyze(&input);
     let sources: Vec<_> = rows.iter().map(|(giid, _)| *giid).collect();

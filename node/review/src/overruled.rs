@@ -18,7 +18,7 @@ pub fn overruled_access(valid: &Valid) -> Vec<Problem> {
         let router = &*placeholders.with_placeholder_leases(router);
         for node in sites::nodes_to_analyze(router) {
             let site = placeholders.analysis_input(valid, router, node);
-            let formatter = FlowFormatter::new(&[&site], placeholders.placeholder_descriptions());
+            let formatter = placeholders.formatter(&[&site]);
             let mut analysis = PolicyAnalyzer::new(&[&site]);
             let reach = analysis.analyze(&site);
             let found = analysis.overruled_flows(&reach, MAX_LISTED_ITEMS);

@@ -23,7 +23,7 @@ use types::{Giid, MacAddr, Name, Protocol};
 
 use super::hosts::HostPlaceholders;
 use super::leases::LeasePlaceholders;
-use crate::analysis::{AnalysisInput, RouterHostedService};
+use crate::analysis::{AnalysisInput, FlowFormatter, RouterHostedService};
 
 /// The base of the placeholder IPv4 addresses for fetched address-sets. They must count as ordinary Internet hosts, so
 /// this block is unrouted but not in the usual bogon lists.
@@ -88,15 +88,15 @@ impl AddressPlaceholders {
             .collect()
     }
 
-    /// The addresses of each placeholder, with the description that review messages use for them.
-    pub(super) fn placeholder_descriptions(&self) -> Vec<(RangeSet, String)> {
+    /// A formatter for `sites` that prints each placeholder as what it stands for.
+    pub(super) fn formatter(&self, sites: &[&AnalysisInput]) -> FlowFormatter {
         let members = self.set_addresses.iter();
         let members = members
             .map(|((name, ..), set)| ((**set).clone(), format!("the fetched members of {name}")));
-        members
+        let names = members
             .chain(self.hosts.descriptions())
-            .chain(self.leases.descriptions())
-            .collect()
+            .chain(self.leases.descriptions());
+        FlowFormatter::new(sites, names.collect(), self.hosts.by_neighbor.clone())
     }
 
     /// Whether `conditions` refer to a host or a fetched address-set, whose real addresses could change what they match.

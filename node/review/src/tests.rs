@@ -463,6 +463,31 @@ fn review_names_a_host_that_loses_access() {
 }
 
 #[test]
+fn address_that_stands_for_a_host_stays_in_the_ranges_of_a_review() {
+    let lines = [
+        firewall_rule_lines(10, &["source tv", "destination !router", "action reject"]),
+        firewall_rule_lines(11, &["destination 198.51.100.70", "action reject"]),
+        firewall_rule_lines(
+            12,
+            &[
+                "tenant servers",
+                "destination subnet:guest",
+                "destination !tv",
+                "action allow",
+            ],
+        ),
+        vec!["host tv mac-address 02:00:00:00:00:07".to_owned()],
+    ];
+    let changes = review_office_change(&lines.concat()).access_changes;
+    assert!(!changes.concat().contains(".253"), "{changes:#?}");
+    let excepted = "to 198.19.30.0/24 without host tv at 02:00:00:00:00:07";
+    assert!(
+        changes.iter().any(|it| it.ends_with(excepted)),
+        "{changes:#?}"
+    );
+}
+
+#[test]
 fn review_names_fetched_address_sets_and_truncates_long_change_lists() {
     let mut lines = firewall_rule_lines(10, &["tenant guest", "destination listed", "action drop"]);
     lines.push("address-set listed url https://lists.example/drop.txt".to_owned());

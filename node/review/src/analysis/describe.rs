@@ -35,16 +35,23 @@ pub struct FlowFormatter {
     /// The addresses that no host can have. A printed prefix may cover them even if they are not in the described set.
     non_host_addresses: RangeSet,
     names: AddressNames,
+    /// The addresses that stand for hosts in each subnet, by an ordinary address of that subnet.
+    host_placeholders: BTreeMap<u128, RangeSet>,
 }
 
 impl FlowFormatter {
     /// Creates a formatter for `sites`. Each address set in `named_sets` is printed as its name.
-    pub fn new(sites: &[&AnalysisInput], named_sets: Vec<(RangeSet, String)>) -> Self {
+    pub fn new(
+        sites: &[&AnalysisInput],
+        named_sets: Vec<(RangeSet, String)>,
+        host_placeholders: BTreeMap<u128, RangeSet>,
+    ) -> Self {
         let special = sites.iter().map(|it| it.non_host_addresses());
         let non_host_addresses = special.fold(RangeSet::default(), |all, it| all.union(&it));
         Self {
             non_host_addresses,
             names: AddressNames::new(named_sets),
+            host_placeholders,
         }
     }
 
@@ -117,9 +124,12 @@ impl FlowFormatter {
         }
         let [included, excluded] = [sources, &others].map(|it| self.describe_host_addresses(it));
         if excluded.len() < included.len() {
-            format!("{name} (except {})", join_abbreviated(&excluded))
+            format!(
+                "{name} (except {})",
+                self.list_addresses(&excluded, &others)
+            )
         } else {
-            format!("{name} ({})", join_abbreviated(&included))
+            format!("{name} ({})", self.list_addresses(&included, sources))
         }
     }
 
@@ -195,10 +205,34 @@ impl FlowFormatter {
         } else if is_larger(set, &others)
             && (excluded.len() < included.len() || excluded.iter().all(is_name))
         {
-            format!("{any} except {}", join_abbreviated(&excluded))
+            format!("{any} except {}", self.list_addresses(&excluded, &others))
         } else {
-            join_abbreviated(&included)
+            self.list_addresses(&included, set)
         }
+    }
+
+    /// Joins the `items` that describe `set`, and names the hosts that they cover but `set` lacks.
+    fn list_addresses(&self, items: &[String], set: &RangeSet) -> String {
+        let lacking = self.covered_placeholders(set).difference(set);
+        let parts = lacking
+            .ranges()
+            .iter()
+            .flat_map(|it| self.names.within(*it));
+        let hosts: BTreeMap<_, _> = parts.take(MAX_NAMED_RANGES).map(|it| it.1).collect();
+        let hosts: Vec<_> = hosts.into_values().cloned().collect();
+        let listed = join_abbreviated(items);
+        if hosts.is_empty() {
+            listed
+        } else {
+            format!("{listed} without {}", join_abbreviated(&hosts))
+        }
+    }
+
+    /// The addresses of host placeholders that belong to `set` when an ordinary host has them.
+    fn covered_placeholders(&self, set: &RangeSet) -> RangeSet {
+        let ranges = set.ranges().iter();
+        let subnets = ranges.flat_map(|(first, last)| self.host_placeholders.range(first..=last));
+        subnets.flat_map(|(_, it)| it.ranges()).copied().collect()
     }
 
     fn describe_host_addresses(&self, set: &RangeSet) -> Vec<String> {
@@ -221,7 +255,9 @@ impl FlowFormatter {
         let mentioned = named().filter(|it| !is_inside(it.0)).map(|it| it.1);
         let mentioned: BTreeMap<_, _> = mentioned.collect();
         let parts = named().filter(|(_, (position, _))| mentioned.contains_key(position));
-        let rest = set.difference(&parts.map(|it| it.0).collect());
+        let rest = set
+            .difference(&parts.map(|it| it.0).collect())
+            .union(&self.covered_placeholders(set));
         let listed = mentioned.into_values().take(MAX_DESCRIBED_RANGES);
         let mut items: Vec<_> = listed.cloned().collect();
         let joined = rest.union(gaps);
