@@ -69,6 +69,8 @@ pub struct LinkCheckStatus {
     pub lost_frames: Vec<(Giid, FrameKind)>,
     /// The Ethernet lines on which this node is active, and neither the peer nor the provider replies.
     pub silent_lines: Vec<Giid>,
+    /// See [`DeviceCheck::suspect_networks`].
+    pub suspect_networks: Vec<Giid>,
 }
 
 impl LinkCheckStatus {
@@ -288,6 +290,7 @@ impl LinkChecks {
         let silent_lines = silent_lines.filter(|(_, it)| it.kind == NetworkKind::EthernetLine);
         self.status = Arc::new(LinkCheckStatus {
             silent_lines: silent_lines.map(|(id, _)| *id).collect(),
+            suspect_networks: devices().flat_map(DeviceCheck::suspect_networks).collect(),
             connectivity_by_interface: states,
             reachable_hosts: devices().flat_map(DeviceCheck::reachable_hosts).collect(),
             unanswered_hosts: devices().flat_map(DeviceCheck::unanswered_hosts).collect(),

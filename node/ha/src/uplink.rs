@@ -21,7 +21,7 @@ use types::{Hop, Instant, Protocol, UplinkEvidence as Evidence};
 const SUSPECT_AFTER: Duration = Duration::from_millis(1_250);
 /// The same if only one or two destinations are silent, and none of them has answered through this uplink.
 const SUSPECT_ON_WEAK_EVIDENCE_AFTER: Duration = Duration::from_secs(10);
-/// The silence after which an uplink can fail. A fault of one node's port has moved the active role by then.
+/// The silence after which an uplink can fail. A fault of one node's port shows as [`Condition::GatewaySilent`] by then.
 const FAIL_AFTER: Duration = Duration::from_millis(2_500);
 /// How long a packet has waited before it counts as unanswered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
@@ -80,7 +80,7 @@ pub enum State {
 pub enum Condition {
     /// Its gateway answers, so its sessions decide.
     Reachable,
-    /// Its gateway has missed a probe, which explains any silence.
+    /// Its gateway has missed a probe, or the link check suspects this node's port. Either explains any silence.
     GatewaySilent,
     /// Its link or gateway is down, or configured probes judge it.
     JudgedOtherwise,

@@ -332,6 +332,18 @@ impl DeviceCheck {
     pub fn is_test_switchover_due(&self) -> bool {
         self.trial == LinkTestSwitchoverState::DueIn(0)
     }
+
+    /// The networks whose silence may be a fault of this node's port, for which the role is about to move.
+    pub fn suspect_networks(&self) -> impl Iterator<Item = Giid> {
+        let is_test_near = matches!(
+            self.trial,
+            LinkTestSwitchoverState::DueIn(..=LINE_TEST_SWITCHOVER_DELAY_TICKS)
+        );
+        let suspects = self.states().filter(move |(_, it)| {
+            *it == Connectivity::Checking || (*it == Connectivity::Silent && is_test_near)
+        });
+        suspects.map(|(interface, _)| interface)
+    }
 }
 
 #[cfg(test)]

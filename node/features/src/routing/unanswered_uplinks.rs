@@ -68,6 +68,11 @@ impl UnansweredUplinks {
             self.judge.observe(judged_sample(&sample));
         }
         let responsive = routes.responsive_gateways();
+        let statuses = ctx.roles.statuses();
+        let is_suspect = |hop: Hop| {
+            let mut checks = statuses.iter().map(|it| &it.link_checks);
+            checks.any(|it| it.suspect_networks.contains(&hop.interface))
+        };
         let condition = |hop: Hop| {
             if self.probed.contains(&hop) || !next.is_live(hop) {
                 Condition::JudgedOtherwise
@@ -75,7 +80,7 @@ impl UnansweredUplinks {
                 let mut states = [State::Left, State::Unanswered].into_iter();
                 let reported = states.find(|it| peer_failure_ids.contains(&failure_id(hop, *it)));
                 Condition::OnPeer(reported.unwrap_or_default())
-            } else if responsive.contains(&hop) {
+            } else if responsive.contains(&hop) && !is_suspect(hop) {
                 Condition::Reachable
             } else {
                 Condition::GatewaySilent

@@ -127,6 +127,21 @@ impl SimulatedPair {
 }
 
 #[test]
+fn silent_line_is_suspect_until_the_peer_tests_it() {
+    let is_suspect = |pair: &SimulatedPair| pair.nodes[pair.active].suspect_networks().count() == 1;
+    let dead = |_, _, _| false;
+    for mut pair in SimulatedPair::on_each_line() {
+        assert!(!is_suspect(&pair));
+        pair.run_ticks(MAX_MISSED_HELLOS, &dead);
+        while pair.trials == 0 {
+            assert!(is_suspect(&pair));
+            pair.run_ticks(1, &dead);
+        }
+        assert!(!is_suspect(&pair), "the line is silent on both nodes");
+    }
+}
+
+#[test]
 fn port_failure_in_either_direction_counts_as_link_down_only_on_its_own_node() {
     for vlans in [1, 3, 200] {
         for (sends, receives) in [(false, false), (true, false), (false, true)] {
