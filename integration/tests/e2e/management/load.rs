@@ -306,7 +306,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
             &pair,
             active,
             &[
-                &format!("config authority service {service} scope public"),
+                &format!("config authority service {service} access-policy 198.18.77.0/24"),
                 "validate",
             ],
         )
