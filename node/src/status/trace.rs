@@ -161,16 +161,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
     let has_listener = protocol.is_icmp() || trace.receiving_tunnel.is_some();
     match reason {
-        DropReason::AccessDenied => {
-            // An explicit deny entry does not yield to such a rule.
-            let advice = (rule == "deny by default").then(|| suggest_rule(ctx, trace, dst.ip));
-            format!(
-                "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.{}",
-                src.ip,
-                allowing_rule_names_text(trace),
-                text_or_empty(advice)
-            )
-        }
+        DropReason::AccessDenied => explain_denied_access(ctx, trace, key, tenant),
         DropReason::FirewallDropped => {
             format!("The first matching rule is '{rule}'. The sender gets no reply.")
         }
@@ -216,6 +207,19 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         _ => reason.help().to_owned(),
     }
+}
+
+fn explain_denied_access(ctx: &NodeView, trace: &Trace, key: &FlowKey, tenant: &str) -> String {
+    let rule = text_or_empty(trace.deciding_rule.as_ref());
+    // An explicit deny entry does not yield to such a rule.
+    let advice = (rule == "deny by default").then(|| suggest_rule(ctx, trace, key.dst.ip));
+    format!(
+        "Service {} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.{}",
+        text_or_empty(trace.service.as_ref()),
+        key.src.ip,
+        allowing_rule_names_text(trace),
+        text_or_empty(advice)
+    )
 }
 
 fn explain_silent_next_hop(ctx: &NodeView, trace: &Trace, egress: &str) -> String {
