@@ -159,6 +159,8 @@ pub struct InterfacePlan {
     pub tenant: Option<Name>,
     /// Whether outgoing sessions are source-translated to an address of this interface.
     pub is_source_nat_enabled: bool,
+    /// Whether `is_source_nat_enabled` applies to global IPv6 addresses.
+    pub translates_global_ipv6: bool,
     /// The NAT addresses on the interface's link that are not in `addresses`. They are announced, and their
     /// solicited-node groups joined.
     pub extra_nat_addresses: Vec<IpAddr>,
@@ -196,6 +198,7 @@ impl Default for InterfacePlan {
             requested_pppoe_mtu: None,
             tenant: None,
             is_source_nat_enabled: false,
+            translates_global_ipv6: true,
             extra_nat_addresses: Vec::new(),
             extra_multicast_macs: Vec::new(),
             dhcp_dns_resolvers: Vec::new(),
@@ -222,7 +225,23 @@ impl InterfacePlan {
 
     /// Whether source NAT gives the interface's address to a session from `source`.
     pub(crate) fn masquerades(&self, source: IpAddr) -> bool {
-        self.is_source_nat_enabled && self.delegated_prefix.is_none_or(|it| !it.contains(&source))
+        self.is_source_nat_enabled
+            && self
+                .untranslated_prefix()
+                .is_none_or(|it| !it.contains(&source))
+    }
+
+    /// The sources to which `is_source_nat_enabled` does not apply.
+    pub fn untranslated_prefix(&self) -> Option<ipnet::IpNet> {
+        const GLOBAL_IPV6: ipnet::IpNet = ipnet::IpNet::new_assert(
+            IpAddr::V6(std::net::Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 0)),
+            3,
+        );
+        if self.translates_global_ipv6 {
+            self.delegated_prefix
+        } else {
+            Some(GLOBAL_IPV6)
+        }
     }
 
     /// The interface's addresses, with the utility (per-node, never failing over) and NAT addresses.

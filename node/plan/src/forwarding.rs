@@ -294,6 +294,7 @@ fn interface_plan(
         requested_pppoe_mtu: network.pppoe.as_ref().map(|it| it.requested_mtu),
         tenant: network.tenant.clone(),
         is_source_nat_enabled: network.source_nat,
+        translates_global_ipv6: network.translates_global_ipv6,
         extra_nat_addresses: Vec::new(),
         extra_multicast_macs: Vec::new(),
         dhcp_dns_resolvers: network.dns_servers_from_dhcp.clone(),

@@ -9,6 +9,7 @@ mod entries;
 
 use core::hash::{Hash, Hasher};
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Leaf};
@@ -300,8 +301,21 @@ impl Block {
     }
 
     pub(crate) fn entry(&self, branch: &'static Branch, keys: &[LocatedText]) -> Option<&Self> {
+        self.shared_entry(branch, keys).map(Arc::as_ref)
+    }
+
+    pub(crate) fn shared_entry(
+        &self,
+        branch: &'static Branch,
+        keys: &[LocatedText],
+    ) -> Option<&Arc<Self>> {
         let entries = self.entries.iter().find(|of| of.is_for_branch(branch))?;
         entries.get(keys)
+    }
+
+    pub(crate) fn shared_blocks(&self, branch: &'static Branch) -> &[Arc<Self>] {
+        let entries = self.entries.iter().find(|of| of.is_for_branch(branch));
+        entries.map_or_default(BranchBlocks::shared)
     }
 
     fn schema_item_index(&self, name: &str) -> usize {

@@ -92,6 +92,16 @@ impl Edit {
         }
     }
 
+    /// The line that [`Edit::read`] turns into this edit. Unlike its display, it has the secret that the edit sets.
+    pub fn to_line_with_secret(&self) -> String {
+        match self {
+            Self::Set(path, leaf, value) => format!("{path} {} {}", leaf.name, quote(value)),
+            Self::Create(_) | Self::Unset(..) | Self::Delete(_) | Self::Move(..) => {
+                self.to_string()
+            }
+        }
+    }
+
     /// Whether everything that the edit changes is at or below `resource`, a path such as `/authority/tenant`.
     pub fn is_within(&self, resource: &str) -> bool {
         let mut words = self.path().words().chain(self.leaf().map(|leaf| leaf.name));
@@ -168,15 +178,18 @@ impl Candidate {
         Ok(())
     }
 
-    /// Applies `edits` in order. An entry that they delete and create again keeps its comments. An error has the index of
-    /// its edit, and the earlier edits stay applied.
+    /// Applies `edits` in order. An entry that they delete and create again keeps its comments, and deleting what is absent
+    /// changes nothing. An error has the index of its edit, and the earlier edits stay applied.
     pub fn apply_all(&mut self, edits: &[Edit]) -> Result<(), (usize, EditError)> {
         let mut deleted = Vec::new();
         for (index, edit) in edits.iter().enumerate() {
             if let Edit::Delete(path) = edit {
                 deleted.extend(self.find(path).map(|it| (path, it.clone())));
             }
-            self.apply(edit).map_err(|error| (index, error))?;
+            match (self.apply(edit), edit) {
+                (Err(EditError::Absent(_)), Edit::Delete(_) | Edit::Unset(..)) => {}
+                (applied, _) => applied.map_err(|error| (index, error))?,
+            }
         }
         for (path, old) in deleted {
             if self.has_block_at(path) {

@@ -11,6 +11,7 @@ pub mod bootstrap;
 mod candidate;
 mod compatibility;
 pub mod edit;
+mod entry;
 pub mod fetched;
 mod findings;
 mod grammar;
@@ -31,6 +32,7 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
+pub use entry::Entry;
 pub use grammar::{parse, quote, render, shrink_to_fit, split_tokens};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::closest_match;

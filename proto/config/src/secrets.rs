@@ -143,6 +143,9 @@ pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     if matches!(leaf.kind, Kind::CertificateKey) {
         return crate::schema::kind::tunnel::DUMMY_CERTIFICATE_KEY.to_owned();
     }
+    if matches!(leaf.kind, Kind::TotpSecret) {
+        return "A".repeat(32);
+    }
     let method = if let Kind::Hash(method) = leaf.kind {
         method
     } else {
@@ -173,6 +176,9 @@ const SECRET_KEYWORDS: &[&str] = &[
     "v2c-community",
     "authentication-password",
     "privacy-password",
+    "totp-secret",
+    "bind-password",
+    "client-secret",
 ];
 
 struct SecretValue {

@@ -36,6 +36,7 @@ pub use crate::schema::bgp::{Bgp, BgpNeighbor, GracefulRestartMode};
 pub use crate::schema::delegation::DelegatedSubnet;
 pub use crate::schema::dhcp::{BootClientType, DhcpAssignment, DhcpOptions, DhcpPool, DhcpServer};
 pub use crate::schema::dhcp_client::DhcpClient;
+pub use crate::schema::directory::{DirectoryGroup, Ldap, LdapTls, OpenId};
 pub use crate::schema::dns::DnsOverrides;
 pub use crate::schema::firewall::{
     AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, PortSet,

@@ -11,6 +11,7 @@ mod dhcp;
 mod dns;
 mod expand;
 mod firewall;
+mod forward_entry;
 mod gateway;
 mod generated;
 mod global_id;

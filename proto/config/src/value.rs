@@ -371,6 +371,7 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         | Kind::Credential
         | Kind::Path
         | Kind::Password
+        | Kind::TotpSecret
         | Kind::PrivateKey
         | Kind::PublicKey
         | Kind::Certificate

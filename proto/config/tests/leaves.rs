@@ -19,10 +19,9 @@ const EXAMPLE_CONFIGS: [&str; 3] = [
     EXAMPLE_PEERS_CONF,
 ];
 
-/// Path suffixes of leaves that the leaf effect test skips. Only the shell reads `minimum-length`; the others can
+/// Path suffixes of leaves that the leaf effect test skips. They can
 /// change only together with other settings, and the rule tests cover them.
 const LEAVES_SKIPPED_BY_EFFECT_TEST: &[&str] = &[
-    "password-policy minimum-length",
     "neighborhood <name> topology",
     "vrrp enabled",
     "mirror",
@@ -205,6 +204,8 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Choice(words) => owned(&words()),
         Kind::Only(word) => owned(&[word]),
         Kind::Reference(list) => tree.entry_names(list),
+        Kind::Text if leaf.name == "issuer" => owned(&["https://other.example"]),
+        Kind::TotpSecret => vec!["B".repeat(32)],
         Kind::Name
         | Kind::DottedName
         | Kind::Device

@@ -227,10 +227,14 @@ impl AnalysisInput {
     fn source_address_classes(&self) -> Vec<(IpAddr, Option<IpNet>, RangeSet)> {
         let policy = self.decider().policy();
         let interfaces = self.topology.interfaces.iter();
-        let delegated = interfaces.filter_map(|it| it.plan.delegated_prefix);
-        let mapped: [BTreeSet<_>; 2] = [
+        let delegated = interfaces.clone().filter_map(|it| it.plan.delegated_prefix);
+        let exempt = interfaces.filter(|it| !it.plan.translates_global_ipv6);
+        let mapped: [BTreeSet<_>; 3] = [
             policy.nat().mapped_inside_prefixes().collect(),
             delegated.collect(),
+            exempt
+                .filter_map(|it| it.plan.untranslated_prefix())
+                .collect(),
         ];
         // The prefixes of one set do not overlap.
         let mapping_of = |address: IpAddr| {

@@ -59,8 +59,12 @@ impl BranchBlocks {
         }
     }
 
-    pub(super) fn get(&self, keys: &[LocatedText]) -> Option<&Block> {
-        self.blocks.get(self.position(keys)?).map(Arc::as_ref)
+    pub(super) fn get(&self, keys: &[LocatedText]) -> Option<&Arc<Block>> {
+        self.blocks.get(self.position(keys)?)
+    }
+
+    pub(super) fn shared(&self) -> &[Arc<Block>] {
+        &self.blocks
     }
 
     /// Removes and returns the block with these keys. The index of positions is adjusted in place, not rebuilt, because

@@ -5,16 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Edit, Path};
 use crate::candidate::{Block, Candidate};
 use crate::schema::{
-    Branch, Item, Kind, Leaf, access, bgp, ospf, peer, peer_keys, router, snmp, tunnel,
+    Branch, Item, Kind, Leaf, access, bgp, directory, ospf, peer, peer_keys, router, snmp, tunnel,
 };
 
 /// The lists whose entries log in to the router or connect to it.
-static ACCOUNTS: [&Branch; 4] = [
+static ACCOUNTS: [&Branch; 5] = [
     &access::USER,
+    &directory::DIRECTORY_GROUP,
     &access::API_KEY,
     &snmp::SNMP_USER,
     &tunnel::WIREGUARD_PEER,
 ];
+/// The blocks that decide what accounts may do, or who has one.
+static GRANTORS: [&Branch; 3] = [&access::ROLE, &directory::LDAP, &directory::OPENID];
 /// The keys that a link shares with its other end.
 static LINK_KEYS: [&Leaf; 7] = [
     &tunnel::WIREGUARD_PRIVATE_KEY,
@@ -40,7 +43,7 @@ fn credentials_of(block: &Block) -> impl Iterator<Item = &'static Leaf> {
 fn holders(config: &Candidate) -> Vec<(Path, &Block)> {
     fn collect<'a>(block: &'a Block, path: &dyn Fn() -> Path, found: &mut Vec<(Path, &'a Block)>) {
         if block.branch.is_one_of(&ACCOUNTS)
-            || block.branch.is_one_of(&[&access::ROLE])
+            || block.branch.is_one_of(&GRANTORS)
             || credentials_of(block).any(|it| block.has(it))
         {
             found.push((path(), block));
@@ -79,7 +82,7 @@ pub fn credential_changes(old: &Candidate, new: &Candidate) -> Vec<String> {
             let verb = if after.is_some() { "gains" } else { "loses" };
             return Some(format!("{} {verb} access", label(path)));
         }
-        let is_role = branch.is_one_of(&[&access::ROLE]);
+        let is_role = branch.is_one_of(&GRANTORS);
         let changed = branch.items.iter().filter(|item| match **item {
             Item::Leaf(leaf) => {
                 let grants = (is_account || is_role) && leaf.name != "description";
@@ -207,7 +210,11 @@ impl Rollback {
                 .flat_map(|it| it.value_texts(leaf))
                 .collect();
             let is_link_key = LINK_KEYS.iter().any(|it| core::ptr::eq(*it, leaf));
-            let is_revoked = old.value_texts(leaf).any(|it| !current.contains(&it));
+            // A second factor revokes the login by password alone.
+            let is_new_factor =
+                matches!(leaf.kind, Kind::TotpSecret) && !old.has(leaf) && !current.is_empty();
+            let is_revoked =
+                is_new_factor || old.value_texts(leaf).any(|it| !current.contains(&it));
             if is_revoked && (admits || is_link_key && !current.is_empty()) {
                 self.copy_leaf(path, leaf, new);
                 self.kept.push(match current.as_slice() {

@@ -52,7 +52,7 @@ impl PathStep {
         block
     }
 
-    pub(super) fn keys_as_located_text(&self) -> Vec<LocatedText> {
+    pub(crate) fn keys_as_located_text(&self) -> Vec<LocatedText> {
         self.keys.iter().map(|key| key.as_str().into()).collect()
     }
 }

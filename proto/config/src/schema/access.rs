@@ -2,11 +2,12 @@
 
 use core::time::Duration;
 
-use types::Name;
 use types::access::Capability;
+use types::{ClusterVersion, Name};
 
 use super::authority::NAME;
 use super::declare::{choice, leaf, number};
+use super::directory::{LDAP, Ldap, OPENID, OpenId};
 use super::{DESCRIPTION, Kind};
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -28,11 +29,17 @@ section! {
         ROLE;
         USER;
         API_KEY => api_keys: Vec<ApiKey>;
+        LDAP;
+        OPENID;
     }
 
     derived {
         /// The configured users. If there are none, any client that can open a node's Unix socket has full access.
         users: Vec<User> = read_users(block.child_or_self(&ACCESS))?;
+        /// The LDAP directory, if there is one.
+        ldap: Option<Ldap> = read_directory(block, &LDAP, Ldap::from_block)?;
+        /// The OpenID provider, if there is one.
+        openid: Option<OpenId> = read_directory(block, &OPENID, OpenId::from_block)?;
     }
 }
 
@@ -64,6 +71,8 @@ section! {
         UID = number("uid", 0, 4_294_967_294) => uid: Option<u32>;
         /// Made by 'set password USER' in the shell.
         PASSWORD_HASH = leaf("password-hash", Kind::Hash("$argon2id$")) => password_hash: Option<Secret>;
+        /// The Base32 secret of the user's authenticator app. Logins over the network then need its code too.
+        TOTP_SECRET = leaf("totp-secret", Kind::TotpSecret).since(ClusterVersion::V18) => totp_secret: Option<Secret>;
         USER_ROLE;
     }
 
@@ -81,7 +90,7 @@ branches! {
         DESCRIPTION;
     }
 
-    /// A role that the user has; without any, the user may only read state.
+    /// A role of the user or group; without any, its users may only read state.
     USER_ROLE = list("role") {
         /// The name of the role.
         USER_ROLE_NAME = leaf("name", Kind::Reference("role"));
@@ -120,7 +129,7 @@ section! {
         /// Duration of the lockout.
         LOCKOUT_DURATION = number("unlock-time", 1, 86_400).default("1800").unit("s") => lockout_duration: Duration;
         /// Minimum length that 'set password' accepts.
-        MIN_PASSWORD_LENGTH = number("minimum-length", 8, 1_024).default("9");
+        MIN_PASSWORD_LENGTH = number("minimum-length", 8, 1_024).default("9") => min_length: u16;
     }
 }
 
@@ -128,7 +137,19 @@ fn read_users(access: &Block) -> Result<Vec<User>, Problem> {
     access.map_blocks(&USER, |it| User::from_block(it, access))
 }
 
-fn roles_of(user: &Block, access: &Block) -> Result<Vec<Role>, Problem> {
+fn read_directory<T>(
+    authority: &Block,
+    container: &'static super::Branch,
+    read: fn(&Block, &Block) -> Result<T, Problem>,
+) -> Result<Option<T>, Problem> {
+    let access = authority.child_or_self(&ACCESS);
+    access
+        .block(container)
+        .map(|it| read(it, access))
+        .transpose()
+}
+
+pub(super) fn roles_of(user: &Block, access: &Block) -> Result<Vec<Role>, Problem> {
     let is_assigned = |role: &&Block| user.blocks(&USER_ROLE).any(|it| it.key() == role.key());
     access
         .blocks(&ROLE)

@@ -174,6 +174,9 @@ section! {
         INTERFACE_TENANT = leaf("tenant", Kind::Reference("tenant")).disturbs(Flow) => tenant: Option<Name>;
         /// Whether sessions that leave here get this interface's address as their source.
         SOURCE_NAT = flag("source-nat").default("false").disturbs(Flow) => source_nat: bool;
+        /// Whether source-nat also applies to global IPv6 addresses outside the interface's delegated prefix.
+        TRANSLATE_GLOBAL_IPV6 = flag("translate-global-ipv6").default("true").disturbs(Flow).since(ClusterVersion::V18)
+            => translates_global_ipv6: bool;
         /// Sessions that leave here get an address of this pool; an alternative to source-nat.
         EGRESS_NAT_POOL = leaf("egress-source-nat-pool", Kind::Reference("nat-pool")).disturbs(Flow)
             => egress_nat_pool: Option<Name>;

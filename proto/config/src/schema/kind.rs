@@ -79,6 +79,8 @@ pub enum Kind {
     Credential,
     /// A shared secret, such as a BGP password or a pre-shared key.
     Password,
+    /// The secret of time-based one-time passwords (RFC 6238) in Base32.
+    TotpSecret,
     /// An X25519 private key in base64.
     PrivateKey,
     /// An X25519 public key in base64.
@@ -175,6 +177,7 @@ impl Kind {
                 "type the secret itself",
             )),
             Self::Password => check_password(text),
+            Self::TotpSecret => management::check_totp_secret(text),
             Self::PrivateKey => check_private_key(text),
             Self::PublicKey => check_public_key(text),
             Self::AddressOrHostName => tunnel::check_address_or_host_name(text),
@@ -222,6 +225,7 @@ impl Kind {
             Self::Credential => "secret text".to_owned(),
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
+            Self::TotpSecret => "secret in Base32".to_owned(),
             Self::PrivateKey | Self::CertificateKey => "private key in base64".to_owned(),
             Self::AddressOrHostName => "IP address, DNS name".to_owned(),
             Self::Certificate => "certificate in base64".to_owned(),
@@ -247,6 +251,7 @@ impl Kind {
         matches!(
             self,
             Self::Password
+                | Self::TotpSecret
                 | Self::PrivateKey
                 | Self::CertificateKey
                 | Self::Credential

@@ -19,6 +19,7 @@ use super::nat::{NAT_POOL, NAT_RULE};
 use super::node::NODE;
 use super::peer::read_adjacencies;
 use super::peer_keys::PEER;
+use super::port_forward::PORT_FORWARD;
 use super::redundancy::REDUNDANCY_GROUP;
 use super::routing::{HA, ROUTING, read_protocols, read_static_routes};
 use super::service_route::{PROBE_PROFILE, SERVICE_ROUTE, read_service_routes};
@@ -57,6 +58,7 @@ section! {
         PRIVATE_KEY = leaf("private-key", Kind::PrivateKey).disturbs(Flow) => private_key: Option<PrivateKey>;
         PEER => peers: Vec<Peer>;
         REDUNDANCY_GROUP => redundancy_groups: Vec<RedundancyGroup>;
+        PORT_FORWARD;
         SERVICE_ROUTE;
         PROBE_PROFILE;
         NAT_POOL => nat_pools: Vec<NatPool>;

@@ -28,6 +28,7 @@ pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> 
     let mut config = config.clone();
     for authority in config.child_blocks_mut(&AUTHORITY) {
         super::host::add_reservations(authority, findings);
+        super::forward_entry::add_services_and_routes(authority, findings);
     }
     let authorities = config.child_blocks_mut(&AUTHORITY);
     for router in authorities.flat_map(|it| it.child_blocks_mut(&ROUTER)) {

@@ -116,11 +116,13 @@ impl<'a> Effect<'a> {
             base_authority.is_none_or(|it| it.entry(&authority::SERVICE, name).is_none())
         };
         let branch = block.branch;
-        if branch.is_one_of(&[&authority::SERVICE])
-            || branch.is_one_of(&[&service_route::SERVICE_ROUTE])
-                && block
-                    .first_value(&service_route::SERVICE_NAME)
-                    .is_some_and(is_new_service)
+        if branch.is_one_of(&[
+            &authority::SERVICE,
+            &crate::schema::port_forward::PORT_FORWARD,
+        ]) || branch.is_one_of(&[&service_route::SERVICE_ROUTE])
+            && block
+                .first_value(&service_route::SERVICE_NAME)
+                .is_some_and(is_new_service)
         {
             return Self::NewService;
         }

@@ -114,3 +114,15 @@ pub(super) fn check_header_value(text: &str) -> Result<(), InvalidValue> {
     let next_step = "type printable ASCII, with no space at either end";
     require(is_valid, reason, next_step)
 }
+
+/// RFC 4226 §4 requires at least 128 bits.
+pub(super) fn check_totp_secret(text: &str) -> Result<(), InvalidValue> {
+    let secret = data_encoding::BASE32_NOPAD.decode(text.as_bytes());
+    let next_step =
+        "type 26 to 103 capital letters and digits from 2 to 7, or set up the app on the web page";
+    require(
+        secret.is_ok_and(|it| (16..=64).contains(&it.len())),
+        "it is not a secret in Base32",
+        next_step,
+    )
+}
