@@ -65,7 +65,7 @@ fn single_opnsense_machine_becomes_a_pair() {
             "vlan 7 pppoe user-name line password swordfish",
             "prefix-length-hint 56",
             "delegated-subnet wan subnet-id 3",
-            "interface-address wan scope rules transport udp port-range 5000 end-port 5009",
+            "public-interface wan protocol udp public-port 5000-5009",
             "address-pool 198.18.1.100 end-address 198.18.1.199",
             "static-assignment 198.18.1.9",
             "address-pool 198.18.2.100",
@@ -194,7 +194,7 @@ fn forward_for_some_sources_is_a_nat_rule_that_keeps_its_position() {
         "destination-port 2222 action destination-nat to-address 198.18.20.80 to-port 22";
     assert_contains(
         &convert_pfsense(OFFICE).unwrap(),
-        &["port-target 8000", restricted],
+        &["server-port 8000", restricted],
     );
     let overlapping = office_with(
         "<port>443</port></destination><target>",

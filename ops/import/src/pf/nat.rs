@@ -190,29 +190,14 @@ impl Reader<'_> {
         self.site.nat_rules.push(NatRule { rule, translation });
     }
 
-    /// Translates the inner IPv4 networks on the interfaces with a gateway.
+    /// Translates IPv4 on the interfaces with a gateway. That includes the networks that are added later.
     fn add_automatic_outbound_rules(&mut self) {
         let site = &mut self.site;
         let uplinks = site.interface_names(|it| {
             it.is_client(Domain::Ipv4) || it.gateways.iter().any(IpAddr::is_ipv4)
         });
-        let connected = site
-            .interfaces
-            .iter()
-            .filter(|it| !uplinks.contains(&it.name))
-            .map(|it| it.subnet(Some(Domain::Ipv4)));
-        let routed = site.routes.iter().filter(|it| {
-            it.destination.prefix_len() > 0
-                && it
-                    .interface
-                    .as_ref()
-                    .is_some_and(|it| !uplinks.contains(it))
-        });
-        let source =
-            Condition::any_of(connected.chain(routed.map(|it| Term::prefix(it.destination))));
         let all = Match {
             family: Some(Domain::Ipv4),
-            source,
             ..Match::between(None, Some(uplinks))
         };
         if !all.is_empty() {

@@ -28,7 +28,7 @@ impl Site {
         interfaces::write_tenants(&mut self, &mut authority);
         routes::write_static_routes(&mut self);
         routes::write_uplink_groups(&mut self, &mut authority);
-        forwards::write_forwards(&mut self, &mut authority)?;
+        forwards::write_forwards(&mut self)?;
         for service in authority.find_all_mut("service") {
             service.set("scope", "rules");
         }

@@ -1,6 +1,6 @@
-//! Writes port forwards as services or NAT rules.
+//! Writes port forwards as `port-forward` entries or NAT rules.
 //!
-//! A service selects flows by destination only, and the tenant of its route stands for the ingress interface. A forward
+//! An entry selects flows by destination only, and its tenant stands for the ingress interface. A forward
 //! with other conditions becomes a `destination-nat` rule.
 
 use std::collections::BTreeMap;
@@ -14,35 +14,26 @@ use crate::site::rule::{Action, Combiner, Match, Rule};
 use crate::site::{Domain, NatRule, PortForward, Site};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn write_forwards(
-    site: &mut Site,
-    authority: &mut Statement,
-) -> Result<(), ImportError> {
+pub(super) fn write_forwards(site: &mut Site) -> Result<(), ImportError> {
     let forwards = take_forwards_to_hosts(site)?;
     let mut names = BTreeMap::new();
-    for (forward, service) in forwards.iter().zip(services_of(site, &forwards)?) {
-        if let Some(mut service) = service {
-            let mut route = route_of(forward);
-            // Forwards that differ only in their ingress interfaces share a service.
-            let mut key = format!(
-                "{} {:?} {}",
-                forward.target,
-                forward.target_port,
-                route.child("tenant").is_some()
-            );
-            for statement in &service.body {
+    for (forward, entry) in forwards.iter().zip(entries_of(site, &forwards)?) {
+        if let Some(mut entry) = entry {
+            // Forwards that differ only in their ingress interfaces share an entry.
+            let tenants = forward.translated_flows().ingress;
+            let mut key = tenants.is_some().to_string();
+            for statement in &entry.body {
                 statement.render(&mut key, 0);
             }
             let number = names.len() + 1;
             let name: &String = names.entry(key).or_insert_with(|| {
-                service.describe(&forward.rule.description);
+                entry.describe(&forward.rule.description);
                 format!("forward-{number}")
             });
-            route.set("service-name", name);
-            authority.add_block("service", &[name.as_str()]).body = service.body;
-            site.router
-                .add_block("service-route", &[name.as_str()])
-                .body = route.body;
+            for tenant in tenants.iter().flatten() {
+                entry.add_leaf("tenant", tenant);
+            }
+            site.router.add_block("port-forward", &[name.as_str()]).body = entry.body;
         } else {
             add_destination_nat(site, forward);
         }
@@ -119,31 +110,31 @@ fn resolve_public_addresses(site: &mut Site, forward: &mut PortForward) {
     }
 }
 
-/// The service of each of `forwards`, or `None` for one that needs a NAT rule. Rules come before services, so that
+/// The entry of each of `forwards`, or `None` for one that needs a NAT rule. Rules come before entries, so that
 /// includes a forward that overlaps a later rule.
-fn services_of(
+fn entries_of(
     site: &Site,
     forwards: &[PortForward],
 ) -> Result<Vec<Option<Statement>>, ImportError> {
     let uplinks = site.interface_names(Interface::is_uplink);
-    let (mut services, mut later_rules, mut work) = (Vec::new(), Vec::new(), Combiner::default());
+    let (mut entries, mut later_rules, mut work) = (Vec::new(), Vec::new(), Combiner::default());
     for forward in forwards.iter().rev() {
         work.count(later_rules.len(), 0)?;
         let (rule, ingress) = (
             rule_with_reflection(forward),
             &forward.rule.matching.ingress,
         );
-        let service = service_of(forward).filter(|_| {
+        let entry = entry_of(forward).filter(|_| {
             ingress.as_ref().is_none_or(|it| it.is_subset(&uplinks))
                 && later_rules.iter().all(|it| rule.within(it).is_none())
         });
-        if service.is_none() {
+        if entry.is_none() {
             later_rules.push(rule.matching);
         }
-        services.push(service);
+        entries.push(entry);
     }
-    services.reverse();
-    Ok(services)
+    entries.reverse();
+    Ok(entries)
 }
 
 fn rule_with_reflection(forward: &PortForward) -> Rule {
@@ -213,9 +204,9 @@ fn add_redirect(site: &mut Site, forward: PortForward) {
     site.nat_rules.push(NatRule { rule, translation });
 }
 
-/// The service of `forward`; `None` unless it takes fixed addresses and ports from all sources.
-fn service_of(forward: &PortForward) -> Option<Statement> {
-    let (mut service, rule) = (Statement::default(), &forward.rule);
+/// The entry of `forward`; `None` unless it takes fixed addresses and ports from all sources.
+fn entry_of(forward: &PortForward) -> Option<Statement> {
+    let (mut entry, rule) = (Statement::default(), &forward.rule);
     if !rule.matching.source.is_any() || !rule.matching.source_port.is_any() {
         return None;
     }
@@ -224,14 +215,14 @@ fn service_of(forward: &PortForward) -> Option<Statement> {
             "false to skip this forward, or true to use it regardless of {}",
             rule.omissions.join(" and ")
         );
-        service.set("enabled", &placeholder(&choice));
+        entry.set("enabled", &placeholder(&choice));
     }
     if let Some(interface) = &forward.public_interface {
-        service.set("interface-address", interface);
+        entry.set("public-interface", interface);
     } else {
         for address in rule.matching.destination.literals()? {
             if address.contains(':') == forward.target.is_ipv6() {
-                service.add_leaf("address", &address);
+                entry.add_leaf("public-address", &address);
             }
         }
     }
@@ -243,30 +234,15 @@ fn service_of(forward: &PortForward) -> Option<Statement> {
         }
     };
     for protocol in listed(&rule.matching.protocol)? {
-        let keyword = if protocol.parse::<u8>().is_ok() {
-            "ip-protocol"
-        } else {
-            "transport"
-        };
-        let transport = service.get_or_add_block(keyword, &[protocol.trim_end_matches("v6")]);
-        for ports in listed(&rule.matching.destination_port)? {
-            let (first, last) = ports.split_once('-').unwrap_or((&ports, &ports));
-            transport
-                .add_block("port-range", &[first])
-                .set("end-port", last);
-        }
+        entry.add_leaf("protocol", protocol.trim_end_matches("v6"));
     }
-    Some(service)
-}
-
-fn route_of(forward: &PortForward) -> Statement {
-    let mut route = Statement::default();
-    route.set("nat-target", &forward.target.to_string());
+    for ports in listed(&rule.matching.destination_port)? {
+        entry.add_leaf("public-port", &ports);
+    }
+    entry.set("server", &forward.target.to_string());
     if let Some(port) = forward.target_port {
-        route.set("port-target", &port.to_string());
+        entry.set("server-port", &port.to_string());
     }
-    for tenant in forward.translated_flows().ingress.iter().flatten() {
-        route.add_leaf("tenant", tenant);
-    }
-    route
+    entry.set("scope", "rules");
+    Some(entry)
 }

@@ -174,7 +174,7 @@ fn settings_of(site: &Site, interface: &Interface, servers: &mut Vec<DhcpServer>
         settings.take("dns-forwarder");
     }
     // Static routes carry outbound traffic. The gateway is for the replies to translated inbound flows.
-    let has_inbound_nat = !site.router.find_all("service-route nat-target").is_empty()
+    let has_inbound_nat = !site.router.find_all("port-forward").is_empty()
         || site
             .interfaces
             .iter()
