@@ -42,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .compile_fds(raft)?;
     tonic_prost_build::configure()
         .build_server(false)
+        .btree_map(".")
         // The replies are also what `--json` prints.
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .compile_fds(operator)?;

@@ -36,6 +36,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("access", &["types", "config"]),
     ("alarms", &["types", "config"]),
     ("import", &["config"]),
+    ("objects", &["types", "config", "access"]),
     ("recovery", &["types"]),
     // Shared by the I/O crates.
     ("runtime", &["types"]),
@@ -93,10 +94,15 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "ops",
         &["types", "proto", "runtime", "recovery", "identity"],
     ),
+    ("https", &["types", "proto", "runtime", "recovery", "ops"]),
+    ("directory", &["config", "identity"]),
     ("telemetry", &["types", "runtime"]),
     ("client", &[]),
     ("archive", &["types", "metrics", "alarms", "runtime"]),
-    ("cli", &["types", "proto", "config", "access", "import"]),
+    (
+        "cli",
+        &["types", "proto", "config", "access", "import", "objects"],
+    ),
     // The crates of the node.
     (
         "plan",
@@ -162,6 +168,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "config",
             "context",
             "dhcp",
+            "directory",
             "fib",
             "forwarding",
             "frr",
@@ -369,6 +376,7 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "forwarding/io/src/device/ethtool.rs",
         "forwarding/io/src/device/lookup.rs",
         "forwarding/xdp/src/layout.rs",
+        "ops/https/src/confine.rs",
         "proto/runtime/src/resident.rs",
         "proto/runtime/src/scheduling.rs",
         "forwarding/xdp/src/receiver.rs",

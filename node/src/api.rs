@@ -3,20 +3,22 @@
 //! A call that only reads the [`NodeView`] implements [`Query`], usually in [`crate::status`]. A feature answers its own calls.
 //! For every other call, [`Api`] implements [`Handler`].
 
+mod account;
 mod config_calls;
 pub(crate) mod configure;
 mod diagnostics;
 pub(crate) mod error;
 mod event_stream;
 mod flows;
+mod login;
 mod management;
 mod members;
+mod objects;
 pub(crate) mod peer_calls;
 mod reachability;
 pub(crate) mod request;
 mod retention;
 pub(crate) mod startup;
-mod tunnel_user;
 mod web;
 mod web_certificates;
 

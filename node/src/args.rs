@@ -101,6 +101,9 @@ pub(crate) enum Command {
     /// Review the candidate that a node writes to standard input.
     #[command(name = review::child::COMMAND, hide = true)]
     ReviewCandidate,
+    /// Serve HTTPS for the node that is at standard input.
+    #[command(name = ops::web::link::COMMAND, hide = true)]
+    WebServer,
     /// Monitor both nodes live: threads, sessions, interfaces, alarms.
     Top(cli::TopArgs),
     #[command(flatten)]

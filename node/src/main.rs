@@ -48,6 +48,7 @@ fn main() -> ExitCode {
         Command::Shell { lines, args } => run_client_command(cli::run_shell(args, lines)),
         Command::Generate { directory } => generate::run(Arguments::command(), &directory),
         Command::ReviewCandidate => review::child::serve(),
+        Command::WebServer => https::run(),
         Command::Diagnostic(command) => run_client_command(cli::run_diagnostic(command)),
         Command::Doctor(args) => run_client_command(doctor::run_doctor(args)),
         Command::Top(args) => run_client_command(cli::run_top(args)),

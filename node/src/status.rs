@@ -109,6 +109,7 @@ impl NodeView {
         let services = self.features.local_services.get();
         settings.certificates.router_address_by_internal = services.web_addresses.clone();
         settings.extra_listen_addresses = services.web_endpoints(settings.listen);
+        settings.offers_openid = valid.authority().user_access.openid.is_some();
         Some(settings)
     }
 }

@@ -150,7 +150,8 @@ fn start_monitoring_and_web_api(
     let started = web.start(
         api.clone(),
         operators.clone(),
-        (clock, directory),
+        // This path names the running program, also after an upgrade has replaced its file.
+        (clock, directory, "/proc/self/exe".into()),
         subsystem,
     );
     started.context("cannot start the HTTPS API")

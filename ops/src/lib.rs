@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! CLI ─────────────────gRPC──► unix ─┬─► rpc ─┬─► backend (implemented by `node`)
-//! browsers, programs ──HTTPS─► web ──┘        └─► the peer node
+//! the web process ─────link──► web ──┘        └─► the peer node
 //! ```
 //!
 //! This crate owns the listeners and their connections, but no router state. All data comes through
@@ -14,6 +14,7 @@ mod rpc;
 mod unix;
 pub mod web;
 
+pub use backend::authorize::describe_requirement;
 pub use backend::context::CallContext;
 pub use backend::handler::{Backend, Handler, Handlers};
 pub use backend::ports::{ApiError, Node, RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata};
@@ -24,6 +25,9 @@ pub use query::flows::{DropFilter, ServiceOrTenantFilter, TracedFlow};
 pub use query::history::HistoryQuery;
 pub use query::view::{FibFilter, RibFilter, SessionFilter};
 pub use query::{stats, view};
-pub use rpc::error::is_nonprinting;
+pub use rpc::MAX_REQUEST_BYTES;
+pub use rpc::error::{invalid_argument, is_nonprinting};
+pub use rpc::json::add_query_parameter;
+pub use rpc::reflect::{decode_reply, encode_request, method_descriptor};
 pub use unix::serve;
 pub use unix::socket::ServeError;

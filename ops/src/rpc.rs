@@ -11,4 +11,4 @@ mod relay;
 mod tests;
 
 /// Maximum size of a request: the largest configuration, plus space for the other fields.
-pub(crate) const MAX_REQUEST_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
+pub const MAX_REQUEST_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;

@@ -1,24 +1,20 @@
-//! The HTTPS server: REST, WebSocket, the web UI and Prometheus metrics.
+//! The node's side of the HTTPS server. The unprivileged web process, in the crate `https`, talks to the clients.
 //!
 //! ```text
-//!  listener ─TLS─► router ─┬─ rest ──► rpc::dispatch
-//!                          ├─ assets        ▲
-//!                          │            ws::feeder ◄── the event log
-//!                          │                ▼
-//!                          └─ ws::socket ◄─► ws::driver (recovery::Hub) ◄─► the peer's hub
+//!  web process ◄─link─► process ─► channel ─┬─────────────────► rpc::dispatch
+//!                                           │                        ▲
+//!                                           │                    ws::feeder ◄── the event log
+//!                                           │                        ▼
+//!                                           └─ ws::socket ◄─► ws::driver (recovery::Hub) ◄─► the peer's hub
 //! ```
-//! The server runs on one dedicated thread, so clients cannot use more than one core or delay the node's
-//! other tasks.
+//! This side runs on one dedicated thread, so clients cannot delay the node's other tasks.
 
-mod assets;
+mod channel;
 mod context;
-mod idempotency;
-mod listener;
+pub mod link;
+mod listeners;
 mod port;
-mod problem;
-mod rest;
-mod router;
-mod state;
+mod process;
 mod tls;
 mod ws;
 
@@ -34,13 +30,20 @@ use tokio::sync::oneshot;
 
 use crate::backend::slot::BackendSlot;
 use context::{HubDriverMessage, InProgressCallCounter, ServerContext, ServerStatus};
-pub use port::{CertificateSettings, CompletedRestCall, WebBackend, WebSettings};
-pub use rest::openapi::openapi_document;
+pub use port::{
+    CertificateSettings, CompletedRestCall, Login, LoginError, LoginRequest, OpenIdStart,
+    WebBackend, WebSettings,
+};
+use process::WebProcess;
+pub use tls::acceptor_for;
 use tls::selector::CertificateSelector;
 pub use tls::selector::{CertificateChannels, CertificateSource, CertificateStatus};
 pub use tls::shared::CertificateRecords;
+pub use ws::socket::{CLOSE_SEND_TIMEOUT, FRAME_QUEUE_CAPACITY};
 use ws::{driver, feeder};
 
+/// The path below which the REST routes are.
+pub const API_BASE_PATH: &str = "/api/v1";
 const LISTEN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
@@ -78,8 +81,13 @@ impl WebServerHandle {
         self.status.get().calls_in_progress.receiver_count()
     }
 
-    /// The reason why the server is not listening although it is configured to.
-    pub fn listen_error(&self) -> Option<String> {
+    /// The reason why the server does not answer although it is configured to.
+    pub fn fault(&self) -> Option<String> {
+        self.listen_error()
+            .or_else(|| self.status.get().process_failure.clone())
+    }
+
+    fn listen_error(&self) -> Option<String> {
         self.status.get().listen_error.clone()
     }
 
@@ -96,12 +104,12 @@ impl WebServerHandle {
     }
 
     /// Starts the server thread, which serves while `port` has settings, until `subsystem` stops. The certificate is
-    /// stored in `directory`.
+    /// stored in `directory`, and `program` is the executable of the web process.
     pub fn start(
         &self,
         port: impl WebBackend,
         slot: BackendSlot,
-        (clock, directory): (Clock, PathBuf),
+        (clock, directory, program): (Clock, PathBuf, PathBuf),
         subsystem: &mut Subsystem,
     ) -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -115,6 +123,7 @@ impl WebServerHandle {
             slot,
             clock,
             directory,
+            program,
         };
         subsystem.spawn_thread("api", move |shutdown| {
             runtime.block_on(supervisor.run(shutdown));
@@ -131,6 +140,7 @@ struct ServerSupervisor {
     slot: BackendSlot,
     clock: Clock,
     directory: PathBuf,
+    program: PathBuf,
 }
 
 impl ServerSupervisor {
@@ -182,13 +192,35 @@ impl ServerSupervisor {
         Ok(loaded)
     }
 
+    /// Passes new settings on, until the node stops or the listen address changes.
+    async fn follow_settings(
+        &mut self,
+        configured: &watch::Sender<WebSettings>,
+        shutdown: &mut Shutdown,
+    ) {
+        let listen = configured.get().listen;
+        loop {
+            self.wait_for_settings_change(self.web.listen_error().is_some(), shutdown)
+                .await;
+            let now = self.port.settings().filter(|now| now.listen == listen);
+            let Some(now) = now.filter(|_| !shutdown.is_requested()) else {
+                return;
+            };
+            configured.send_if_changed(now);
+            if self.web.listen_error().is_some() {
+                self.web.status.send_modify(|status| {
+                    status.listen_error = listeners::unassigned_address_error(listen);
+                });
+            }
+        }
+    }
+
     /// Serves until the node stops or the listen address changes.
     async fn serve(&mut self, settings: WebSettings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         // Host-service addresses are served even while the node lacks its API address.
-        let listener =
-            listener::bind_with_freebind(listen, !settings.extra_listen_addresses.is_empty())
-                .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
+        let listener = listeners::bind(listen, !settings.extra_listen_addresses.is_empty())
+            .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = self.load_certificates(&settings)?;
         let ((configured, settings), (websocket_hub_mailbox, messages)) =
             (watch::channel(settings), driver::driver_mailbox());
@@ -207,34 +239,23 @@ impl ServerSupervisor {
         self.web.status.send(ServerStatus {
             websocket_hub_mailbox: Some(context.websocket_hub_mailbox.clone()),
             calls_in_progress: context.calls_in_progress.clone(),
-            listen_error: listener::unassigned_address_error(listen),
+            listen_error: listeners::unassigned_address_error(listen),
             ..ServerStatus::default()
         });
-        let following = async {
-            loop {
-                self.wait_for_settings_change(self.web.listen_error().is_some(), &mut shutdown)
-                    .await;
-                let now = self.port.settings().filter(|now| now.listen == listen);
-                let Some(now) = now.filter(|_| !shutdown.is_requested()) else {
-                    return;
-                };
-                configured.send_if_changed(now);
-                if self.web.listen_error().is_some() {
-                    self.web.status.send_modify(|status| {
-                        status.listen_error = listener::unassigned_address_error(listen);
-                    });
-                }
-            }
-        };
+        let status = self.web.status.clone();
+        let mut process = WebProcess::new(
+            &context,
+            status,
+            self.program.clone(),
+            (listener, certificate),
+        );
+        let following = self.follow_settings(&configured, &mut shutdown);
         let working = async {
             let (feeder, log) = feeder::HubFeeder::start(&context).await;
-            tokio::join!(
-                listener::accept_loop(listener, certificate, &context),
-                feeder.run(log, wanted)
-            );
+            tokio::join!(process.run(), feeder.run(log, wanted));
         };
         let serving = async {
-            // Cancel safe: the remaining connections are WebSockets, which the driver owns.
+            // Cancel safe: the process and its channels remain, and the driver closes the WebSockets.
             tokio::select! {
                 () = working => {}
                 () = following => {}

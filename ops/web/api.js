@@ -18,8 +18,12 @@ let servingNode = null;
 let serving = new AbortController();
 const tables = new Map();
 
-/** Says "change" when anything is different, and "tick" with each sample of metrics. */
+/** Says "change" when anything is different, "tick" with each sample of metrics, "revision" after a commit, and "active" after a failover. */
 export const live = Object.assign(new EventTarget(), { link: { state: "connecting" }, heardAt: Date.now(), events: [] });
+
+/** Who is logged in; see AccountReply. */
+export const account = { capabilities: [], user: "", method: "", has_totp: false, is_administrator: false, isChanging: false };
+export const may = (capability) => account.capabilities.includes(capability);
 
 /** The rows of a channel whose keys begin so. */
 export const rows = (channel, prefix = "") => [...(tables.get(channel)?.values() ?? [])].filter((row) => row.key.startsWith(prefix));
@@ -80,6 +84,9 @@ export function connect(secret) {
       live.heardAt = Date.now();
       live.dispatchEvent(new Event("change"));
       if (event.type === "metrics.tick") live.dispatchEvent(new Event("tick"));
+      announce("revision", revision());
+      announce("active", activeNode());
+      announce("verdict", verdict()?.verdict);
     },
     onState(link) {
       if (link.url) base = `https://${new URL(link.url).host}`;
@@ -94,6 +101,15 @@ export function connect(secret) {
     },
   });
   addEventListener("pagehide", (event) => event.persisted || client.close());
+}
+
+const announced = new Map();
+
+function announce(name, value) {
+  const before = announced.get(name);
+  if (!value) return;
+  announced.set(name, value);
+  if (before && before !== value) live.dispatchEvent(new Event(name));
 }
 
 function apply({ type, subscription, snapshot, data }) {
@@ -111,12 +127,14 @@ function tick(series, points) {
   for (const [index, value] of points) series[index].value = value;
 }
 
-/** The worst verdict of the nodes that answer, with its checks. */
+/** The worst verdict of the nodes that answer, with its checks. A node that has just started may not know of the quorum yet. */
 export function verdict() {
   const order = ["split-brain", "no-quorum", "unprotected", "degraded", "maintenance", "protected"];
-  return rows("cluster", "verdict/").sort((one, other) => order.indexOf(one.verdict) - order.indexOf(other.verdict))[0];
+  const [worst, other] = rows("cluster", "verdict/").sort((one, next) => order.indexOf(one.verdict) - order.indexOf(next.verdict));
+  return worst?.verdict === "no-quorum" && other?.verdict === "unprotected" ? other : worst;
 }
 
 export const nodes = () => rows("cluster", "node/").sort((one, other) => one.node.localeCompare(other.node));
 export const activeNode = () => nodes().find((it) => it.answers && it.role === "active")?.node;
+export const revision = () => Math.max(0, ...nodes().map((it) => it.config_revision ?? 0));
 export const routerName = () => row("system", "node")?.router;

@@ -1,15 +1,20 @@
 // The frame: login, the header that says how the pair is in every view, the keys, and which view is shown.
 
-import { call, connect, live, post, routerName, rows, verdict } from "./api.js";
-import { discard } from "./config/candidate.js";
+import { account, call, connect, get, live, routerName, rows, verdict } from "./api.js";
+import { discard, draft } from "./config/candidate.js";
+import { showSecret } from "./config/objects.js";
 import { pendingBar } from "./config/review.js";
-import { badge, button, card, doing, facts, field, fill, h, tell } from "./dom.js";
+import { badge, button, card, confirmDialog, facts, fill, h, rememberFocus, tell } from "./dom.js";
+import { login } from "./login.js";
 import { drawNavigation, findScreen, SCREENS } from "./navigation.js";
+import { showAccount } from "./view/account.js";
 
 const OLD_MS = 15_000;
 const main = document.querySelector("main");
 let shown = new AbortController();
 let isLoggingOut = false;
+let hasInput = false;
+main.addEventListener("input", () => (hasInput = true));
 
 /** What a view is given. All that it has asked for ends when another one is shown. */
 function scope(signal, argument) {
@@ -17,7 +22,15 @@ function scope(signal, argument) {
   return {
     argument,
     signal,
-    again: route,
+    again: () => route(),
+    on,
+    /** Draws the screen again after each commit. While the user types, it only says that it is stale. */
+    followCommits: () => on("revision", function redraw() {
+      const open = document.querySelector("dialog[open]");
+      if (!hasInput && !open) return route(true);
+      fill(document.querySelector("#stale"), "The configuration has changed, and this screen is stale. ", button("Reload", () => route(), ".small"));
+      open?.addEventListener("close", () => setTimeout(() => signal.aborted || redraw()), { signal });
+    }),
     /** An element that `draw` fills now, and after each change. */
     live(draw, element = h("div.stack")) {
       let isDue = false;
@@ -27,15 +40,16 @@ function scope(signal, argument) {
       paint();
       return element;
     },
-    /** Runs `work` now, and with each sample; while the node is away or the last run is unfinished, it waits. */
+    /** Runs `work` now, with each sample, and after a commit or a failover; while the node is away or the last run is unfinished, it waits. */
     poll(work) {
-      let isBusy = false;
+      let [isBusy, isDue] = [false, false];
       const run = () => {
-        if (!live.link.url || isBusy) return;
+        isDue = isBusy;
+        if (!live.link.url || isBusy || signal.aborted) return;
         isBusy = true;
-        work().finally(() => (isBusy = false));
+        work().finally(() => ((isBusy = false), isDue && run()));
       };
-      on("tick", run);
+      for (const name of ["tick", "revision", "active", "verdict"]) on(name, run);
       run();
     },
     /** An element that `draw` fills by asking the router; what it had stays while that fails. */
@@ -49,31 +63,36 @@ function scope(signal, argument) {
   };
 }
 
-async function route() {
+async function route(isQuiet = false) {
   const { screen, argument } = findScreen(location.hash.slice(1));
   drawNavigation(screen);
   // A screen loads all of its data when it opens.
   if (live.link.state === "resynced") live.link = { ...live.link, state: "live" };
-  main.inert = true;
+  main.inert = !isQuiet;
   shown.abort();
   const { signal } = (shown = new AbortController());
   let content;
   try {
     content = await screen.draw(scope(signal, argument));
   } catch (error) {
-    content = card(screen.title, h("p.bad", error.message), button("Retry", route));
+    content = card(screen.title, h("p.bad", error.message), button("Retry", () => route()));
   }
   if (signal.aborted) return;
+  const refocus = rememberFocus();
   main.replaceChildren(...[content].flat().filter(Boolean));
+  fill(document.querySelector("#stale"));
+  hasInput = false;
   if (main.dataset.view !== screen.path) scrollTo(0, 0);
   main.dataset.view = screen.path;
   main.inert = false;
-  main.focus({ preventScroll: true });
+  if (isQuiet) refocus();
+  else main.focus({ preventScroll: true });
+  showSecret();
 }
 
 function header() {
   const { state, node, replayed, reason } = live.link;
-  if (isLoggingOut) return;
+  if (isLoggingOut || account.isChanging) return;
   if (state === "ended") return leave(reason);
   const [judged, age] = [verdict(), Date.now() - live.heardAt];
   const isOld = state === "recovering" || age > OLD_MS;
@@ -91,7 +110,8 @@ function header() {
     judged && h("span.live", badge(isOld ? "unknown" : judged.verdict)),
     h(counts.length ? "a.bad" : "a.faint", { href: "#alarms" }, counts.length ? `Alarms: ${counts.join(", ")}` : "No alarms"),
     h("span", { id: "link", role: "status" }, badge(state), " ", h("span.faint", [about].flat().filter(Boolean).join("; "))),
-    h("button.small", { onclick: logOut }, "Log out"),
+    h("button.small", { onclick: showAccount, title: "Your account" }, account.user),
+    h("button.small", { onclick: () => (draft ? confirmDialog("Log out", "Discard and log out", logOut, h("p", "The candidate has uncommitted changes.")) : logOut()) }, "Log out"),
   );
   const isGrave = ["split-brain", "no-quorum"].includes(judged?.verdict);
   const affectsHosts = (it) => ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name);
@@ -124,12 +144,17 @@ function enter(key) {
   fill(main, h("p.faint", "Connecting…"));
   live.addEventListener("change", header);
   setInterval(header, 1000);
-  const begin = () => {
+  const begin = async () => {
     if (!routerName()) return;
     live.removeEventListener("change", begin);
-    addEventListener("hashchange", route);
+    Object.assign(account, await get("/account").catch((error) => leave(error.message)));
+    // The candidate outlasts a login that has expired, but only for the same user.
+    if (sessionStorage.getItem("user") !== account.user) discard();
+    sessionStorage.setItem("user", account.user);
+    header();
+    addEventListener("hashchange", () => route());
     keys();
-    pendingBar(document.querySelector("#pending"), route);
+    pendingBar(document.querySelector("#pending"), () => route());
     route();
   };
   live.addEventListener("change", begin);
@@ -140,6 +165,7 @@ async function logOut() {
   const isLogin = sessionStorage.getItem("key").startsWith("login.");
   const failure = (error) => (error.status === 401 ? "" : `the router did not confirm the logout, so the login may stay valid until it expires. ${error.message}`);
   isLoggingOut = true;
+  discard();
   sessionStorage.removeItem("key");
   shown.abort();
   fill(document.querySelector("#summary"));
@@ -148,31 +174,11 @@ async function logOut() {
 }
 
 function leave(reason = "") {
-  discard();
   sessionStorage.removeItem("key");
   sessionStorage.setItem("reason", reason);
   location.reload();
 }
 
-function login() {
-  const reason = sessionStorage.getItem("reason");
-  const trouble = h("p.bad", { role: "alert" }, reason && `The session has ended: ${reason}`);
-  const submit = async ({ user, password }) => {
-    try {
-      enter(user.value ? (await post("/login", { user: user.value, password: password.value })).token : password.value);
-    } catch (error) {
-      fill(trouble, error.message);
-    }
-  };
-  const fields = [
-    field("User", h("input", { name: "user", autocomplete: "username", autofocus: true })),
-    field("Password, or an API key without a user", h("input", { name: "password", type: "password", autocomplete: "current-password", required: true })),
-  ];
-  const trust = h("p", h("small", "If the browser warned you, import the ", h("a", { href: "tandem.crt" }, "router's certificate"), ". Compare its fingerprint with ", h("code", "tandem show certificate"), " first."));
-  sessionStorage.removeItem("reason");
-  main.replaceChildren(h("div.narrow", card("Log in", h("form", { onsubmit: doing(submit) }, fields, h("button.primary", "Log in")), trouble, trust)));
-}
-
 const remembered = sessionStorage.getItem("key");
 if (remembered) enter(remembered);
-else login();
+else login(main, enter);

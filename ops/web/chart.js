@@ -51,8 +51,9 @@ export function chart(view, graph, range, ...tools) {
     button("CSV", () => download(`${graph.name}.csv`, csv(all)), ".small"),
     button("PNG", async () => plot && download(`${graph.name}.png`, await picture(plot, title, drawn)), ".small"),
   ];
+  const source = graph.metric && h("small", graph.metric.replace("/stats/", ""), graph.node_name && `, node ${graph.node_name}`, graph.series && `, series ${graph.series}`);
   const head = h("header.spread", h("h2", title, " ", note), h("span", [...exports, ...tools].flatMap((it) => [it, " "])));
-  return Object.assign(h("section.card.chart.live", head, box), { refresh });
+  return Object.assign(h("section.card.chart.live", head, box, source), { refresh });
 }
 
 /** Of more series than there are colours, the highest: two lines of one colour would be taken for each other. */

@@ -1,6 +1,6 @@
 // The one way in which the page changes the configuration: check it, show what it changes and disturbs, and only then commit.
 
-import { attempt, call } from "./api.js";
+import { attempt, call, get } from "./api.js";
 import { closer, dialog, field, form, h, notice, notify, number, table, tell } from "./dom.js";
 
 /** A longer list of changes starts folded in the commit dialog. */
@@ -16,11 +16,13 @@ export function accessChanges(lines) {
   return Object.entries(titles).map(([kind, title]) => notice(kind, title, lines.filter((it) => verb(it) === kind)));
 }
 
+const inWordsOfTheForm = (text) => text.replace(/use 'commit confirmed[^']*'/gi, "set a time under \"Roll back unless confirmed\"");
+
 /** Whether a failed request may have committed all the same. */
 const isUnanswered = (error) => !error.status || error.status >= 500;
 
 /** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when the newest revision has it. */
-export async function commit(base, change, done, reason = "") {
+export async function commit(base, change, done, reason = "", notes = []) {
   const request = (more) => [change.text === undefined ? "PATCH" : "PUT", "/config", { ...change, ...more }, { "if-match": `"${base}"` }];
   const onStale = (error) => {
     if (!error.reply) throw error;
@@ -60,8 +62,9 @@ export async function commit(base, change, done, reason = "") {
     `Commit on revision ${base}`,
     change.rollback > 0 && h("p", `This returns to the configuration of revision ${base - change.rollback}.`),
     kept,
-    notice("warn", "Warnings", warnings.map((it) => it.replace(/^(\d+:\d+: )?warning: (authority )?/, ""))),
-    preview.impact.map((it) => h("p", it)),
+    notice("warn", "Warnings", warnings.map((it) => it.replace(/^(\d+:\d+: )?warning: (authority )?/, "")).map(inWordsOfTheForm)),
+    notice("other", "Notes", notes),
+    preview.impact.map((it) => h("p", inWordsOfTheForm(it))),
     preview.access.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
     h("details", { open: preview.change_count <= MAX_UNFOLDED_CHANGES }, h("summary", counted(preview.change_count, "configuration change")), h("div.bounded", changes(preview.changes))),
     h("footer", form(
@@ -72,6 +75,9 @@ export async function commit(base, change, done, reason = "") {
     )),
   );
 }
+
+/** Commits edits that name what they change, so that any revision is a good base for them. */
+export const commitEdits = async (edits, done) => commit((await get("/config/history")).commits[0].revision, { edits }, done);
 
 function stale(reply) {
   tell(

@@ -49,7 +49,7 @@ export function table(columns, rows, empty = "None.") {
 const MARKS = { good: "●", warn: "▲", bad: "■", faint: "○" };
 const TONES = {
   good: ["protected", "active", "up", "live", "ready", "passed", "established", "allow", "connected"],
-  warn: ["degraded", "maintenance", "minor", "recovering", "resynced", "not ready", "stale", "partial", "connecting", "partly blocked"],
+  warn: ["degraded", "maintenance", "minor", "recovering", "resynced", "not ready", "stale", "partial", "connecting"],
   bad: ["unprotected", "no-quorum", "split-brain", "critical", "major", "down", "silent", "failed", "ended", "drop", "reject", "blocked"],
 };
 export const tone = (word) => Object.keys(TONES).find((name) => TONES[name].includes(word.toLowerCase())) ?? "faint";
@@ -89,16 +89,22 @@ export function notify(text) {
   setTimeout(() => line.remove(), 4000);
 }
 
-/** A modal dialog that goes when it is closed. */
+/** A modal dialog that goes when it is closed, or when the user goes to another screen. */
 export function dialog(title, ...content) {
   const refocus = rememberFocus();
   const box = h("dialog", { "aria-label": title, onclose: () => (box.remove(), refocus()) }, h("h2", title), content);
+  const { hash } = location;
+  addEventListener("hashchange", () => location.hash === hash || box.close(), { once: true });
   document.body.append(box);
   box.showModal();
   return box;
 }
 
 export const closer = (label = "Close") => h("button", { type: "button", onclick: (event) => event.target.closest("dialog").close() }, label);
+export function confirmDialog(title, action, work, ...content) {
+  const box = dialog(title, content, h("div.row", button(action, () => (box.close(), work()), ".primary"), closer("Cancel")));
+}
+
 export const tell = (title, ...content) => dialog(title, content, h("div.row", closer()));
 
 /** A handler that keeps its button busy while it works, and shows what goes wrong. */
@@ -126,4 +132,10 @@ export function download(name, blob) {
   const url = URL.createObjectURL(blob);
   h("a", { href: url, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(url), 10_000);
+}
+
+/** Draws the rows of an ObjectSecret, with the light border that a scanner needs. */
+export function qrCode(rows) {
+  const d = rows.flatMap((row, y) => [...row.matchAll(/1+/g)].map(({ index, 0: run }) => `M${index} ${y}h${run.length}v1H${index}z`)).join("");
+  return h("svg.qr", { viewBox: `-4 -4 ${rows.length + 8} ${rows.length + 8}`, role: "img", "aria-label": "QR code" }, h("path", { d }));
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // The sections of the page, their screens, and the two rows of links.
 
-import { editable } from "./config/context.js";
+import { may } from "./api.js";
 import { dhcp } from "./config/dhcp.js";
 import { dns } from "./config/dns.js";
 import { rules } from "./config/firewall.js";
@@ -11,6 +11,7 @@ import { services } from "./config/policy.js";
 import { sets } from "./config/sets.js";
 import { vpn } from "./config/vpn.js";
 import { fill, h } from "./dom.js";
+import { users } from "./view/account.js";
 import { alarms } from "./view/alarms.js";
 import { clients } from "./view/clients.js";
 import { config, history } from "./view/config.js";
@@ -29,6 +30,9 @@ import { troubleshoot } from "./view/troubleshoot.js";
  * @property {string} [argument]
  * @property {AbortSignal} signal
  * @property {() => void} again
+ * @property {(name: string, work: () => unknown) => void} on
+ * @property {() => void} followCommits
+ * @property {(draw: () => unknown, element?: HTMLElement) => HTMLElement} live
  * @property {(work: () => Promise<unknown>) => void} poll
  * @property {(draw: () => Promise<unknown>, element?: HTMLElement) => HTMLElement & {refresh: () => void}} asked
  */
@@ -44,9 +48,9 @@ const SECTIONS = [
     title: "Network",
     icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4",
     screens: [
-      entry("settings/interfaces", "Interfaces", "w", editable(interfaces)),
-      entry("settings/dhcp", "DHCP", "d", editable(dhcp)),
-      entry("settings/dns", "DNS", "z", editable(dns)),
+      entry("settings/interfaces", "Interfaces", "w", interfaces),
+      entry("settings/dhcp", "DHCP", "d", dhcp),
+      entry("settings/dns", "DNS", "z", dns),
       entry("settings/vpn", "VPN", "v", vpn),
       entry("network", "Status", "n", network),
     ],
@@ -57,9 +61,9 @@ const SECTIONS = [
     screens: [
       entry("settings/rules", "Rules", "u", rules),
       entry("reach", "Reach", "x", reach),
-      entry("settings/nat", "NAT", "k", editable(nat)),
-      entry("settings/sets", "Sets", "b", editable(sets)),
-      entry("settings", "Services", "i", editable(services)),
+      entry("settings/nat", "NAT", "k", nat),
+      entry("settings/sets", "Sets", "b", sets),
+      entry("settings", "Services", "i", services),
     ],
   },
   {
@@ -79,6 +83,7 @@ const SECTIONS = [
     screens: [
       entry("history", "History", "h", history),
       entry("config", "Configuration", "c", config),
+      entry("settings/users", "Users", "y", users),
       entry("failovers", "Failovers", "f", failovers),
       entry("retention", "Retention", "m", retention),
     ],
@@ -87,10 +92,14 @@ const SECTIONS = [
 
 export const SCREENS = SECTIONS.flatMap((it) => it.screens);
 
+/** @param {Screen} screen */
+const isPermitted = ({ path }) => may("config-read") || !/^(settings|reach|history|config)/.test(path);
+
 /** @param {string} fragment A screen's path, which an argument may follow. */
 export function findScreen(fragment) {
   const [name, argument] = fragment.split("/");
-  return { screen: SCREENS.find((it) => it.path === fragment) ?? SCREENS.find((it) => it.path === name) ?? SCREENS[0], argument };
+  const screens = SCREENS.filter(isPermitted);
+  return { screen: screens.find((it) => it.path === fragment) ?? screens.find((it) => it.path === name) ?? screens[0], argument };
 }
 
 /** @param {Screen} shown */
@@ -98,7 +107,8 @@ export function drawNavigation(shown) {
   /** @type {(target: Screen, isCurrent: boolean, ...content: unknown[]) => HTMLElement} */
   const link = (target, isCurrent, ...content) => h("a", { href: `#${target.path}`, "aria-current": isCurrent && "page" }, content);
   const picture = (/** @type {string} */ d) => h("svg", { viewBox: "0 0 24 24", "aria-hidden": "true" }, h("path", { d }));
-  const siblings = SECTIONS.find((it) => it.screens.includes(shown))?.screens ?? [];
-  fill(document.querySelector("#sections"), SECTIONS.map((it) => link(it.screens[0], it.screens === siblings, picture(it.icon), it.title)));
+  const sections = SECTIONS.map((it) => ({ ...it, screens: it.screens.filter(isPermitted) })).filter((it) => it.screens.length > 0);
+  const siblings = sections.find((it) => it.screens.includes(shown))?.screens ?? [];
+  fill(document.querySelector("#sections"), sections.map((it) => link(it.screens[0], it.screens === siblings, picture(it.icon), it.title)));
   fill(document.querySelector("#screens"), siblings.length > 1 && siblings.map((it) => link(it, it === shown, it.title)));
 }

@@ -131,3 +131,16 @@ impl Decoder for RawCodec {
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }
+
+impl CallSpec {
+    /// The HTTP method and the path of each of the call's REST routes.
+    pub fn routes(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+        let all = [
+            ("GET", self.get),
+            ("POST", self.post),
+            ("PUT", self.put),
+            ("PATCH", self.patch),
+        ];
+        all.into_iter().filter(|(_, path)| !path.is_empty())
+    }
+}

@@ -119,7 +119,7 @@ fn collect_api_items(items: &mut PublicInterfaceNames) -> Result<()> {
             ));
         }
     }
-    let paths = ops::web::openapi_document()
+    let paths = https::openapi_document()
         .get("paths")
         .and_then(Value::as_object);
     for (path, methods) in paths.context("no paths")? {

@@ -16,9 +16,11 @@
 
 pub mod address_sets;
 pub mod dhcp;
+pub mod directories;
 pub mod local_services;
 pub mod logouts;
 pub mod multicast;
+pub mod outbound;
 pub mod peering;
 mod registry;
 pub mod routing;
@@ -61,6 +63,8 @@ registry::features! {
     ];
     local_services: local_services::LocalServices = start(routing.watch(), uplinks.watch_prefix_lifetimes());
     address_sets: address_sets::AddressSets = start(inputs.address_sets, dhcp.service().watch_dhcp_learned_resolvers());
+    outbound: outbound::Outbound = start(dhcp.clone(), address_sets.clone());
+    directories: directories::Directories = start(outbound.clone());
     multicast: multicast::Multicast = start(routing.watch()) answers [ShowMulticastRequest];
     peering: peering::Peering = start() answers [ShowPeersRequest];
     session_records: session_records::SessionRecords = start(inputs.exporter);

@@ -1,4 +1,4 @@
-//! Keeps the list of ended logins on disk and on the peer.
+//! Keeps the list of ended logins and used one-time passwords on disk and on the peer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,6 +88,18 @@ impl SharedLogouts {
         Err(ApiError::OutcomeUnknown {
             reason: reason.to_owned(),
         })
+    }
+
+    /// Records that a login uses the one-time password of `user` for the time `step`. Returns whether it is the only one that
+    /// either node knows.
+    pub async fn claim_code(&self, user: &str, step: u64) -> bool {
+        let claim = Logouts::of_used_code(user, step, rand::random());
+        if self.get().has_other_use_of(&claim) {
+            return false;
+        }
+        // A failed disk must not keep the user out while the peer is down.
+        let _kept_in_memory = self.add(&claim).await;
+        !self.get().has_other_use_of(&claim)
     }
 
     fn merge(&self, more: &Logouts) {

@@ -40,6 +40,7 @@ pub fn api_settings(router: &Router, node: &str, peer_name: Option<String>) -> O
         extra_listen_addresses: Vec::new(),
         max_requests_per_second: api.requests_per_second.into(),
         prometheus_enabled: api.prometheus_enabled,
+        offers_openid: false,
         certificates: CertificateSettings {
             node_addresses: web_addresses(router.node(node)?),
             router_addresses: router.nodes.iter().flat_map(web_addresses).collect(),

@@ -70,7 +70,7 @@ impl Handler<ShowFirewallRequest> for Api {
     ) -> Result<FirewallReply, ApiError> {
         let filter = ServiceOrTenantFilter::new(request.limit.unwrap_or_default(), None);
         let view = self.view.clone();
-        run_blocking(move || answer_firewall(&view, filter.limit)).await
+        run_blocking(move || answer_firewall(&view, filter.limit, &request.rules)).await
     }
 }
 

@@ -4,15 +4,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{BearerAuth, LOGIN_TTL_S, Logouts};
+use access::Logouts;
 use alarms::JournalView;
 use context::format::refused;
 use context::inputs::WatchedInputs;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use ops::web::{CompletedRestCall, WebBackend, WebSettings};
+use ops::web::{
+    CompletedRestCall, Login, LoginError, LoginRequest, OpenIdStart, WebBackend, WebSettings,
+};
 use ops::{ApiError, Node as _, ReplyFuture};
-use plan::Operational;
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
 use types::access::AuthenticatedClient;
@@ -21,15 +23,13 @@ use vrrp::TransitionCause;
 
 use super::Api;
 use super::event_stream::events_to_stream_entries;
-use super::management::{check_password, write_rate_limited_audit_entry};
+use super::login::{bearer_auth, log_in, start_openid_login};
 use crate::peer_calls;
-use crate::records::{LOGIN_AUDIT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX, RateLimitClass};
+use crate::records::RECOVER_SESSION_AUDIT_PREFIX;
 use crate::telemetry::collect::all_measures;
 use crate::telemetry::spans::{record_rest_call_duration, trace_websocket_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
-/// Minimum duration of a failed login, so that timing does not reveal why it failed.
-const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 /// Upper bound on the time between two members' replies to the same round of Raft heartbeats.
 const MAX_RAFT_HEARTBEAT_REPLY_SKEW: Duration = Duration::from_millis(150);
 /// Timeout for the peer's reply to a WebSocket session replication message. Sessions stop waiting for the peer much
@@ -56,46 +56,28 @@ impl WebBackend for Api {
     }
 
     fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
-        bearer_auth_settings(self, &self.view.valid_config())
+        bearer_auth(self, &self.view.valid_config())
             .authenticate(secret, self.view.clock.unix_millis() / 1_000)
     }
 
     fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient> {
-        bearer_auth_settings(self, &self.view.valid_config())
+        bearer_auth(self, &self.view.valid_config())
             .client_by_credential_id(id, self.view.clock.unix_millis() / 1_000)
     }
 
-    fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String> {
-        Box::pin(async move {
-            // Use one configuration snapshot, so that the token is signed with the verified password even if a commit
-            // changes it meanwhile.
-            let (valid, started_at) = (self.view.valid_config(), self.view.clock.now());
-            let [_, authenticator] = &self.local_and_remote_authenticators;
-            let source = access::LoginSource::Address(from);
-            if let Err(denied) =
-                check_password(self, authenticator, source, (user.clone(), password)).await
-            {
-                let users = &valid.authority().user_access.users;
-                let is_known = users.iter().any(|it| it.name.as_str() == user);
-                let by = format!("{} from {from}", if is_known { &user } else { "nobody" });
-                let (class, why) = (RateLimitClass::Unauthenticated, denied.to_string());
-                write_rate_limited_audit_entry(self, class, &by, LOGIN_AUDIT_PREFIX, Some(&why));
-                // Neither the error message nor the timing reveals whether the user exists.
-                let reply_at = started_at + FAILED_LOGIN_DELAY;
-                let delay = self.view.clock.wait_until(Some(reply_at));
-                tokio::join!(self.flush_audit_log(), delay);
-                return Err(refused(
-                    "wrong name or password, or too many failed attempts",
-                ));
-            }
-            let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL_S;
-            self.audit_rate_limited(&format!("{user} from {from}"), LOGIN_AUDIT_PREFIX, None);
-            self.flush_audit_log().await;
-            let token = identity::random_bytes().and_then(|nonce| {
-                bearer_auth_settings(self, &valid).issue_login_token(&user, until, &nonce)
-            });
-            token.ok_or_else(|| refused("cannot generate a token: try again"))
-        })
+    fn login(
+        &self,
+        request: LoginRequest,
+        from: IpAddr,
+    ) -> BoxFuture<'_, Result<Login, LoginError>> {
+        Box::pin(log_in(self, request, from))
+    }
+
+    fn start_openid_login(
+        &self,
+        redirect_uri: String,
+    ) -> BoxFuture<'_, Result<OpenIdStart, LoginError>> {
+        Box::pin(start_openid_login(self, redirect_uri))
     }
 
     fn logout(&self, client: AuthenticatedClient, from: IpAddr) -> ReplyFuture<'_, ()> {
@@ -220,12 +202,4 @@ fn has_quorum_excluding_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> 
         || others
             .any(|it| silence(it).is_some_and(|ago| ago + MAX_RAFT_HEARTBEAT_REPLY_SKEW < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed
-}
-
-fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Operational) -> BearerAuth<'a> {
-    BearerAuth {
-        access: &valid.authority().user_access,
-        signing_secret: ctx.shared_hmac_key.derive_secret("logins"),
-        logouts: ctx.view.features.logouts.get(),
-    }
 }

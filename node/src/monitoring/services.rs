@@ -100,7 +100,7 @@ fn add_stalled_actor_faults(actors: &[ActorHealth], report: &mut ServiceHealthRe
 }
 
 fn add_management_faults(view: &NodeView, report: &mut ServiceHealthReport) {
-    if let Some(why) = view.web.listen_error() {
+    if let Some(why) = view.web.fault() {
         let node = &view.identity.node;
         let message = format!("the API is not served on node {node}: {why}");
         report.add(FaultImpact::Shared, AlarmKind::ApiUnavailable, "", message);

@@ -63,9 +63,21 @@ pub(crate) fn answer_events(
     let shelves = shelving_rules(ctx, &valid);
     let since_ms = filter.since_ms;
     let from = since_ms.map_or(0, |ms| ctx.clock.unix_millis().saturating_sub(ms));
+    let search = filter.search().to_lowercase();
+    let is_found = |it: &alarms::Event| {
+        search.is_empty()
+            || it
+                .operator
+                .iter()
+                .chain([&it.message])
+                .any(|it| it.to_lowercase().contains(&search))
+    };
     let is_wanted = |it: &&alarms::Event| {
         let may_read = with_audit || !matches!(it.topic, Topic::Audit | Topic::Config);
-        may_read && it.unix_ms >= from && topic.is_none_or(|topic| topic == it.topic.as_str())
+        may_read
+            && it.unix_ms >= from
+            && topic.is_none_or(|topic| topic == it.topic.as_str())
+            && is_found(it)
     };
     let events = journal.events.iter().map(Arc::as_ref);
     let wanted: Vec<_> = events.filter(is_wanted).collect();

@@ -25,7 +25,7 @@ impl Query for ShowCertificateRequest {
         }
         let why = ctx
             .web
-            .listen_error()
+            .fault()
             .unwrap_or_else(|| "run 'tandem create-admin'".to_owned());
         Ok(CertificateReply {
             source: "none".to_owned(),

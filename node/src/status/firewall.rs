@@ -19,7 +19,11 @@ const MAX_LIST_ENTRIES: usize = 5_000;
 /// The maximum number of values shown for one rule condition, address set or port set.
 const MAX_VALUES_PER_CONDITION_OR_SET: usize = 16;
 
-pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallReply, ApiError> {
+pub(crate) fn answer_firewall(
+    ctx: &NodeView,
+    limit: usize,
+    numbers: &[u32],
+) -> Result<FirewallReply, ApiError> {
     let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
     let (policy, hits) = (flows.policy(), flows.policy_hits());
     let (router, node) = ctx
@@ -31,7 +35,11 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
         limit: limit.min(MAX_LIST_ENTRIES),
         omitted: 0,
     };
-    let rules = firewall.rules.iter();
+    let numbers: std::collections::HashSet<_> = numbers.iter().collect();
+    let rules = firewall
+        .rules
+        .iter()
+        .filter(|it| numbers.is_empty() || numbers.contains(&it.number));
     let rules = rules.map(|it| rule_entry(it, &policy, &hits));
     let users = plan::tunnel_users::confined_peers(router);
     let rules = users

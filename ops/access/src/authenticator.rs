@@ -1,10 +1,10 @@
 //! Authenticates callers and locks a user out after repeated wrong passwords.
 
-use config::valid::{Access, ApiKey, User};
+use config::valid::{Access, ApiKey, Role, User};
 use types::access::{Caller, Capability};
 use types::{Instant, Name};
 
-use crate::lockout::{Lockouts, LoginSource};
+use crate::lockout::{Guessed, Lockouts, LoginSource};
 use crate::secret::{hash_key, verify_password};
 
 /// Why authentication failed.
@@ -26,6 +26,9 @@ pub enum AuthError {
         /// The remaining lockout time, in seconds.
         seconds: u64,
     },
+    /// The code of the user's authenticator app is wrong.
+    #[error("wrong code")]
+    WrongCode,
     /// The API key is unknown, or has been deleted.
     #[error("unknown API key")]
     UnknownKey,
@@ -65,6 +68,9 @@ pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, auth_method: &str) -
 #[derive(Debug, Default)]
 pub struct Authenticator {
     lockouts: Lockouts,
+    /// Separate, so that guesses of arbitrary names displace no lockout of a local user.
+    directory_lockouts: Lockouts,
+    code_lockouts: Lockouts,
 }
 
 impl Authenticator {
@@ -92,6 +98,75 @@ impl Authenticator {
         Ok(caller_for_user(user, &source.to_string()))
     }
 
+    /// Checks the `code` of a user who has given the right password, and returns its time step. Wrong codes count together
+    /// from all sources, because a code is short.
+    pub fn check_code(
+        &mut self,
+        access: &Access,
+        user: &User,
+        code: &str,
+        (now, unix_s): (Instant, u64),
+    ) -> Result<u64, AuthError> {
+        const ANYWHERE: LoginSource = LoginSource::Account(0);
+        if let Some(left) = self
+            .code_lockouts
+            .remaining_lockout(access, user, ANYWHERE, now)
+        {
+            return Err(AuthError::LockedOut {
+                user: user.name.clone(),
+                seconds: left.as_secs(),
+            });
+        }
+        let step = user
+            .totp_secret
+            .as_ref()
+            .and_then(|it| crate::totp::step_of_code(&it.0, code, unix_s));
+        match step {
+            Some(_) => self.code_lockouts.clear_failures(user, ANYWHERE),
+            None => self
+                .code_lockouts
+                .record_failure(access, user, ANYWHERE, now),
+        }
+        step.ok_or(AuthError::WrongCode)
+    }
+
+    /// Returns whether `source` may try the password of the directory's user `name`. The attempt counts as a failure at once,
+    /// because several can be in progress.
+    pub fn begin_directory_attempt(
+        &mut self,
+        access: &Access,
+        name: &str,
+        source: LoginSource,
+        now: Instant,
+    ) -> bool {
+        let guessed = Guessed::in_directory(name);
+        let is_open = self
+            .directory_lockouts
+            .remaining_lockout(access, guessed.clone(), source, now)
+            .is_none();
+        if is_open {
+            self.directory_lockouts
+                .record_failure(access, guessed, source, now);
+        }
+        is_open
+    }
+
+    /// Takes back the failure of an attempt. One that `has_succeeded` also ends the earlier ones.
+    pub fn excuse_directory_attempt(
+        &mut self,
+        name: &str,
+        source: LoginSource,
+        has_succeeded: bool,
+    ) {
+        if has_succeeded {
+            self.directory_lockouts
+                .clear_failures(Guessed::in_directory(name), source);
+        } else {
+            self.directory_lockouts
+                .excuse_one_failure(Guessed::in_directory(name), source);
+        }
+    }
+
     /// Whether the user called `name` is locked out at `source`.
     pub fn is_locked_out(
         &self,
@@ -111,17 +186,58 @@ pub(crate) fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> 
 }
 
 pub(crate) fn caller_for_user(user: &User, auth_method: &str) -> Caller {
-    let can_write = |it: &[Capability]| it.contains(&Capability::ConfigWrite);
-    let writers = || user.roles.iter().filter(|it| can_write(&it.capabilities));
+    caller_with_roles(format!("{} ({auth_method})", user.name), user.roles.iter())
+}
+
+pub(crate) fn caller_with_roles<'a>(name: String, roles: impl Iterator<Item = &'a Role>) -> Caller {
+    let roles: Vec<_> = roles.collect();
+    let writers = || {
+        roles
+            .iter()
+            .filter(|it| it.capabilities.contains(&Capability::ConfigWrite))
+    };
     let is_confined = writers().all(|role| !role.writable_config_paths.is_empty());
     let resources = writers().flat_map(|role| role.writable_config_paths.iter().cloned());
-    let capabilities = user.roles.iter().flat_map(|role| &role.capabilities);
     Caller {
-        name: format!("{} ({auth_method})", user.name),
+        name,
         via: None,
-        capabilities: capabilities.copied().collect(),
+        capabilities: roles
+            .iter()
+            .flat_map(|role| &role.capabilities)
+            .copied()
+            .collect(),
         resources: is_confined.then(|| resources.collect()),
     }
+}
+
+/// How a caller has authenticated.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum AuthMethod {
+    /// With the token of a local user's login.
+    Login,
+    /// With the token of a directory user's login.
+    Directory,
+    /// With an API key.
+    Key,
+    /// On the Unix socket, by account or password.
+    Socket,
+}
+
+/// The user and the method in the name that this crate has given `caller`.
+pub fn account_of(caller: &Caller) -> (&str, AuthMethod) {
+    let (user, rest) = caller.name.split_once(" (").unwrap_or((&caller.name, ""));
+    let methods = [
+        ("login)", AuthMethod::Login),
+        ("directory)", AuthMethod::Directory),
+        ("key ", AuthMethod::Key),
+    ];
+    (
+        user,
+        methods
+            .into_iter()
+            .find(|it| rest.starts_with(it.0))
+            .map_or(AuthMethod::Socket, |it| it.1),
+    )
 }
 
 #[cfg(test)]
@@ -203,6 +319,46 @@ pub(crate) mod tests {
         let admit = |byte| authenticate_local(&team, [0, NODE_UID], Some(&new_key(&[byte; 32]).0));
         assert_eq!(admit(1).unwrap().capabilities, [Capability::ConfigRead]);
         assert_eq!(admit(2), Err(AuthError::UnknownKey));
+    }
+
+    #[test]
+    fn wrong_codes_lock_the_user_out_even_for_the_right_one() {
+        let secret = crate::totp::new_secret(b"12345678901234567890");
+        let team = access_from_lines(&[
+            "password-policy deny 2",
+            &format!("access-management user ann totp-secret {secret}"),
+        ]);
+        let mut authenticator = Authenticator::default();
+        let outcomes = ["000000", "287082", "000000", "000000", "287082"].map(|code| {
+            authenticator.check_code(&team, &team.users[0], code, (Instant::START, 59))
+        });
+        assert_eq!(
+            outcomes[..4],
+            [
+                Err(AuthError::WrongCode),
+                Ok(1),
+                Err(AuthError::WrongCode),
+                Err(AuthError::WrongCode)
+            ]
+        );
+        assert!(matches!(outcomes[4], Err(AuthError::LockedOut { .. })));
+    }
+
+    #[test]
+    fn outage_of_the_directory_neither_locks_out_nor_clears_failures() {
+        let (team, mut authenticator, source) = (
+            sample_access(),
+            Authenticator::default(),
+            LoginSource::Account(7),
+        );
+        assert!(authenticator.begin_directory_attempt(&team, "bob", source, Instant::START));
+        for _ in 0..3 {
+            assert!(authenticator.begin_directory_attempt(&team, "bob", source, Instant::START));
+            authenticator.excuse_directory_attempt("bob", source, false);
+        }
+        let is_open = ["Bob", "BOB"]
+            .map(|it| authenticator.begin_directory_attempt(&team, it, source, Instant::START));
+        assert_eq!(is_open, [true, false]);
     }
 
     #[test]

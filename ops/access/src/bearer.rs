@@ -1,17 +1,18 @@
 //! Bearer authentication for network clients: API keys and login tokens.
 //!
-//! A login token is not stored. Each is signed with a secret of the pair and the user's password hash, so it
+//! A login token is not stored. Each is signed with a secret of the pair and the user's credentials, so it
 //! is valid on both nodes, cannot be forged from a copy of the configuration, and is invalidated by a
-//! password change. [`Logouts`] lists those that were ended early.
+//! new password or second factor. [`Logouts`] lists those that were ended early.
 
 use std::sync::Arc;
 
-use config::valid::{Access, ApiKey, User};
+use config::valid::{Access, ApiKey};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::hmac;
 use types::access::{AuthenticatedClient, Caller};
 
 use crate::authenticator::{caller_for_key, caller_for_user, find_user};
+use crate::directory::DirectoryUser;
 use crate::logouts::Logouts;
 use crate::secret::hash_key;
 
@@ -32,8 +33,8 @@ pub struct BearerAuth<'a> {
 }
 
 impl BearerAuth<'_> {
-    /// Issues a login token for `user` that expires no earlier than `until_unix_s`. `nonce` must be random. `None` if
-    /// the user has no password.
+    /// Issues a login token for `user` that expires no earlier than `until_unix_s`. `nonce` must be random. `user` is a
+    /// local name or a [`DirectoryUser::to_subject`]. `None` if it has no password, or no group that may log in.
     pub fn issue_login_token(
         &self,
         user: &str,
@@ -76,21 +77,35 @@ impl BearerAuth<'_> {
 
     fn caller_for_login(&self, id: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = id.split_once('/')?;
-        let (token, user, until) = self.sign_claim_into_login_token(claim)?;
+        let (token, caller, until) = self.sign_claim_into_login_token(claim)?;
         let is_valid = credential_id(claim, &hash_key(&token)) == id
             && is_current(until, unix_s)
             && !self.logouts.includes(&Logouts::of_credential_id(id)?);
-        is_valid.then(|| (caller_for_user(user, "login"), Some(until)))
+        is_valid.then_some((caller, Some(until)))
     }
 
     /// Signs `claim` (the text `login.USER.EXPIRY.NONCE`), and returns the login token, its user and its expiry.
-    fn sign_claim_into_login_token(&self, claim: &str) -> Option<(String, &User, u64)> {
+    fn sign_claim_into_login_token(&self, claim: &str) -> Option<(String, Caller, u64)> {
         let (name, until, _nonce) = parse_claim(claim)?;
-        let user = find_user(self.access, name)?;
-        let hash = user.password_hash.as_ref()?.0.as_bytes();
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &[&self.signing_secret, hash].concat());
+        let (caller, credentials) = if let Some(user) = DirectoryUser::from_subject(name) {
+            user.admit(self.access)
+                .map(|(caller, identity)| (caller, identity.to_owned()))?
+        } else {
+            let user = find_user(self.access, name)?;
+            let secrets = [user.password_hash.as_ref()?]
+                .into_iter()
+                .chain(&user.totp_secret);
+            (
+                caller_for_user(user, "login"),
+                secrets.map(|it| it.0.as_str()).collect(),
+            )
+        };
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            &[&self.signing_secret, credentials.as_bytes()].concat(),
+        );
         let tag = BASE64URL_NOPAD.encode(hmac::sign(&key, claim.as_bytes()).as_ref());
-        Some((format!("{claim}.{tag}"), user, until))
+        Some((format!("{claim}.{tag}"), caller, until))
     }
 }
 
@@ -173,6 +188,44 @@ mod tests {
         );
         assert_eq!(
             bearer_auth(&access_from_lines(&[&other])).client_by_credential_id(&found.id, 99),
+            None
+        );
+    }
+
+    #[test]
+    fn directory_login_has_the_present_roles_of_its_groups() {
+        let access = |issuer: &str, group: &str, capability: &str| {
+            let lines = [
+                format!("access-management openid issuer {issuer}"),
+                "access-management openid client-id tandem".to_owned(),
+                format!("access-management openid group {group} role staff"),
+                format!("access-management role staff capability {capability}"),
+            ];
+            access_from_lines(&lines.each_ref().map(String::as_str))
+        };
+        let user = DirectoryUser::new(
+            crate::DirectoryKind::OpenId,
+            "ann (login) x.y",
+            &["net".to_owned()],
+        );
+        let issuer = "https://id.example";
+        let token = bearer_auth(&access(issuer, "net", "config-write"))
+            .issue_login_token(&user.to_subject(), 100, &[3; 8])
+            .unwrap();
+        let caller = |access: Access| {
+            bearer_auth(&access)
+                .authenticate(&token, 0)
+                .map(|it| it.caller)
+        };
+        let found = caller(access(issuer, "net", "config-read")).unwrap();
+        assert_eq!(found.capabilities, [types::access::Capability::ConfigRead]);
+        assert_eq!(
+            crate::account_of(&found),
+            (user.name.as_str(), crate::AuthMethod::Directory)
+        );
+        assert_eq!(caller(access(issuer, "other", "config-write")), None);
+        assert_eq!(
+            caller(access("https://other.example", "net", "config-write")),
             None
         );
     }

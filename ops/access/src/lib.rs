@@ -10,12 +10,15 @@
 
 mod authenticator;
 mod bearer;
+mod directory;
 mod lockout;
 mod logouts;
 mod secret;
+pub mod totp;
 
-pub use authenticator::{AuthError, Authenticator, authenticate_local};
+pub use authenticator::{AuthError, AuthMethod, Authenticator, account_of, authenticate_local};
 pub use bearer::{BearerAuth, LOGIN_TTL_S};
+pub use directory::{DirectoryKind, DirectoryUser};
 pub use lockout::LoginSource;
 pub use logouts::Logouts;
-pub use secret::{hash_password, new_key};
+pub use secret::{hash_new_password, hash_password, new_key, verify_password};

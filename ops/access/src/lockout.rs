@@ -53,6 +53,35 @@ struct LoginFailures {
     password_hash: Option<Secret>,
 }
 
+/// The user whose secret is guessed.
+#[derive(Clone)]
+pub(crate) struct Guessed {
+    name: Name,
+    password_hash: Option<Secret>,
+}
+
+impl Guessed {
+    pub(crate) fn in_directory(name: &str) -> Self {
+        Self {
+            name: name.to_lowercase().into(),
+            password_hash: None,
+        }
+    }
+
+    fn key(&self, source: LoginSource) -> (Name, LoginSource) {
+        (self.name.clone(), source.truncate_ipv6_to_slash_64())
+    }
+}
+
+impl From<&User> for Guessed {
+    fn from(user: &User) -> Self {
+        Self {
+            name: user.name.clone(),
+            password_hash: user.password_hash.clone(),
+        }
+    }
+}
+
 /// The recent wrong passwords on this node, by user and source.
 #[derive(Debug, Default)]
 pub(crate) struct Lockouts(BTreeMap<(Name, LoginSource), LoginFailures>);
@@ -62,23 +91,24 @@ impl Lockouts {
     pub(crate) fn remaining_lockout(
         &self,
         access: &Access,
-        user: &User,
+        user: impl Into<Guessed>,
         source: LoginSource,
         now: Instant,
     ) -> Option<Duration> {
-        let (count, left) = self.failure_count_and_expiry(access, user, source, now)?;
+        let (count, left) = self.failure_count_and_expiry(access, &user.into(), source, now)?;
         (count >= access.password_policy.max_failed_logins).then_some(left)
     }
 
     pub(crate) fn record_failure(
         &mut self,
         access: &Access,
-        user: &User,
+        user: impl Into<Guessed>,
         source: LoginSource,
         now: Instant,
     ) {
-        let earlier = self.failure_count_and_expiry(access, user, source, now);
-        let key = lockout_key(user, source);
+        let user = user.into();
+        let earlier = self.failure_count_and_expiry(access, &user, source, now);
+        let key = user.key(source);
         if self.0.len() >= MAX_TRACKED_USER_SOURCE_PAIRS
             && !self.0.contains_key(&key)
             && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, it)| it.last_at)
@@ -89,33 +119,35 @@ impl Lockouts {
         let failures = LoginFailures {
             count: earlier.map_or(1, |(count, _)| count.saturating_add(1)),
             last_at: now,
-            password_hash: user.password_hash.clone(),
+            password_hash: user.password_hash,
         };
         self.0.insert(key, failures);
     }
 
-    pub(crate) fn clear_failures(&mut self, user: &User, source: LoginSource) {
-        self.0.remove(&lockout_key(user, source));
+    pub(crate) fn clear_failures(&mut self, user: impl Into<Guessed>, source: LoginSource) {
+        self.0.remove(&user.into().key(source));
+    }
+
+    pub(crate) fn excuse_one_failure(&mut self, user: impl Into<Guessed>, source: LoginSource) {
+        self.0
+            .entry(user.into().key(source))
+            .and_modify(|it| it.count = it.count.saturating_sub(1));
     }
 
     /// The number of unexpired password failures of `user` from `source`, and the time until they expire.
     fn failure_count_and_expiry(
         &self,
         access: &Access,
-        user: &User,
+        user: &Guessed,
         source: LoginSource,
         now: Instant,
     ) -> Option<(u16, Duration)> {
-        let failures = self.0.get(&lockout_key(user, source))?;
+        let failures = self.0.get(&user.key(source))?;
         let age = now.saturating_since(failures.last_at);
         let left = access.password_policy.lockout_duration.saturating_sub(age);
         (!left.is_zero() && failures.password_hash == user.password_hash)
             .then_some((failures.count, left))
     }
-}
-
-fn lockout_key(user: &User, source: LoginSource) -> (Name, LoginSource) {
-    (user.name.clone(), source.truncate_ipv6_to_slash_64())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The logins that were ended before their expiry.
+//! The logins that were ended before their expiry, and the one-time passwords that have been used.
 //!
 //! The date never removes a record, because a clock that is ahead for a while would make its login valid again.
 
@@ -38,6 +38,26 @@ impl Logouts {
             until_unix_s,
             nonce: Some(nonce.to_owned()),
         }]))
+    }
+
+    /// The record that a login has used the one-time password of `user` for the time `step`. `nonce` must be random.
+    pub fn of_used_code(user: &str, step: u64, nonce: u64) -> Self {
+        Self::of_one_login(
+            &format!("totp:{user}"),
+            (step + 2) * crate::totp::STEP_S,
+            &format!("{nonce:x}"),
+        )
+    }
+
+    /// Whether another login has used the code in `own`.
+    pub fn has_other_use_of(&self, own: &Self) -> bool {
+        let is_same_code = |one: &Logout, other: &Logout| {
+            one.user == other.user && one.until_unix_s == other.until_unix_s
+                || one.ends_all_that_expire_at(&other.user, other.until_unix_s)
+        };
+        self.0
+            .difference(&own.0)
+            .any(|known| own.0.iter().any(|it| is_same_code(known, it)))
     }
 
     /// Whether no login was ended.

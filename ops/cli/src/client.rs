@@ -3,10 +3,10 @@
 use std::future::Future;
 use std::io;
 use std::path::Path;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prost::Message as _;
 use proto::call::{Call, RawCodec};
 use proto::call_metadata::CallMetadata;
@@ -31,19 +31,19 @@ const NON_QUERY_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REPLY_BYTES: usize = 128 << 20;
 
 /// Credentials set by `set_login_credentials`, for the whole process. They override those in the environment.
-static LOGIN_CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
+static LOGIN_CREDENTIALS: Mutex<Option<Credentials>> = Mutex::new(None);
 
 /// A gRPC channel that adds the credentials and the target node to the metadata of every call.
 type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
 /// Makes all later calls authenticate as `user`.
 pub(crate) fn set_login_credentials(user: String, password: String) {
-    let _first = LOGIN_CREDENTIALS.set(Credentials::Password(user, password));
+    *LOGIN_CREDENTIALS.lock() = Some(Credentials::Password(user, password));
 }
 
 pub(crate) fn current_credentials() -> Credentials {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    LOGIN_CREDENTIALS.get().cloned().unwrap_or_else(|| {
+    LOGIN_CREDENTIALS.lock().clone().unwrap_or_else(|| {
         match (set("TANDEM_API_KEY"), set("TANDEM_USER")) {
             (Some(key), _) => Credentials::Key(key),
             (None, Some(user)) => {

@@ -23,8 +23,15 @@ pub(crate) fn prompt_new_password(
     candidate: &Candidate,
     ask: fn(&str) -> std::io::Result<String>,
 ) -> Result<String, Failure> {
+    prompt_twice(minimum_length(candidate), ask)
+}
+
+pub(crate) fn prompt_twice(
+    shortest: usize,
+    ask: fn(&str) -> std::io::Result<String>,
+) -> Result<String, Failure> {
     let ask = |prompt| ask(prompt).map_err(Failure::command);
-    let (password, shortest) = (ask("New password: ")?, minimum_length(candidate));
+    let password = ask("New password: ")?;
     if password.chars().count() < shortest {
         let why = format!("the password must have at least {shortest} characters");
         return Err(Failure::command(why));
@@ -39,6 +46,5 @@ pub(crate) fn prompt_new_password(
 }
 
 pub(crate) fn hash(password: &str) -> Result<String, Failure> {
-    access::hash_password(password, &rand::random())
-        .ok_or_else(|| Failure::command("the password is too long"))
+    access::hash_new_password(password, 0, &rand::random()).map_err(Failure::command)
 }

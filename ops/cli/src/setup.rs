@@ -121,13 +121,13 @@ fn add_hook_command(program: &str) -> String {
 
 fn next_steps_text(file: &str, site: &SiteSettings) -> String {
     let (file, IpPair(a, b)) = (shell_quote(file), site.ha_addresses);
-    let program = site.uplink.address_hook.as_deref();
+    let (program, router) = (site.uplink.address_hook.as_deref(), &site.router);
     let add_hook = program.map_or_default(add_hook_command);
     let install_hook = program.map_or_default(|it| format!("\nInstall {it} on both nodes."));
     format!("\
 Bring the LAN and WAN devices up without addresses. On the HA link, give node a {a} and node b {b}.{install_hook}
 On node a:
-  tandem cluster init --cluster site --router pair --node a --address {a}:7400 --ha-link ha0={a}:7401,{b}:7401 --configuration {file}{add_hook}
+  tandem cluster init --cluster site --router {router} --node a --address {a}:7400 --ha-link ha0={a}:7401,{b}:7401 --configuration {file}{add_hook}
   systemctl enable --now tandem
   tandem cluster token
 On node b, with that token:

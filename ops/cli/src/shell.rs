@@ -12,6 +12,7 @@ mod complete;
 mod draft;
 mod edit;
 mod line;
+mod objects;
 mod parse;
 mod secret;
 mod terminal;

@@ -3,9 +3,8 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use config::quote;
 use proto::ops::{
-    CommitConfigRequest, PrepareTunnelUserReply, PrepareTunnelUserRequest, ShowTunnelsRequest,
+    CommitConfigRequest, PrepareObjectRequest, PrepareTunnelUserReply, PrepareTunnelUserRequest,
 };
 use serde_json::{Map, Value};
 
@@ -55,10 +54,10 @@ pub struct AddUserArgs {
     #[arg(long, value_name = "HOST")]
     public_address: Option<String>,
     /// The only networks that the router lets this user reach [default: what the tunnel's firewall rules allow, which
-    /// for a new tunnel is the tenant lan].
+    /// for a new tunnel is the LAN].
     #[arg(long = "network", value_name = "PREFIX", value_delimiter = ',')]
     networks: Vec<String>,
-    /// The client sends everything through the tunnel, and a new tunnel may use the uplinks.
+    /// The client sends everything through the tunnel, and may use the uplinks.
     #[arg(long)]
     all_traffic: bool,
     /// The subnet of a new tunnel [default: a free /24 in 10.200.0.0/16].
@@ -80,24 +79,25 @@ pub(crate) async fn change_user(command: &TunnelCommand) -> Result<CommandResult
     match command {
         TunnelCommand::AddUser(args) => add_user(args).await,
         TunnelCommand::RemoveUser(user) => {
-            let router = Client::from_options(&user.how.options)
+            let mut request = commit_request_from_options(&user.how);
+            let preparation = PrepareObjectRequest {
+                kind: "vpn-user".to_owned(),
+                name: user.name.clone(),
+                fields: [("tunnel".to_owned(), user.tunnel.clone())].into(),
+                action: "delete".to_owned(),
+                base: request.base,
+                text: None,
+            };
+            let prepared = Client::from_options(&user.how.options)
                 .await?
-                .call(ShowTunnelsRequest {})
-                .await?
-                .router;
-            let (tunnel, name) = (quote(&user.tunnel), quote(&user.name));
-            let edits = vec![format!(
-                "delete authority router {router} tunnel {tunnel} wireguard peer {name}"
-            )];
-            commit(
-                CommitConfigRequest {
-                    edits,
-                    ..commit_request_from_options(&user.how)
-                },
-                user,
-                "remove-user",
-            )
-            .await
+                .call(preparation)
+                .await?;
+            (request.base, request.edits) = (Some(prepared.base), prepared.edits);
+            let mut done = commit(request, user, "remove-user").await?;
+            done.output
+                .err
+                .extend(prepared.notes.iter().flat_map(|it| [it, "\n"]));
+            Ok(done)
         }
     }
 }
@@ -177,7 +177,7 @@ fn with_client_config(
 }
 
 /// Draws two rows of modules per line. The blocks are the light modules, which suits a dark terminal.
-fn draw_qr_code(rows: &[String]) -> String {
+pub(crate) fn draw_qr_code(rows: &[String]) -> String {
     if rows.is_empty() {
         return "The configuration is too long for a QR code.\n".to_owned();
     }

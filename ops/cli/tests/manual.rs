@@ -10,6 +10,10 @@ fn manual_documents_every_table_column() {
     let mut columns = 0;
     for page in std::fs::read_dir(crate_dir().join("tests/pages")).unwrap() {
         let path = page.unwrap().path();
+        // These columns are the fields of objects, which everyday-tasks.md lists.
+        if path.ends_with("shell_objects.txt") {
+            continue;
+        }
         for title in column_titles(&std::fs::read_to_string(&path).unwrap()) {
             let line = format!("\n  - {title}: ");
             assert!(

@@ -16,7 +16,8 @@ pub(crate) fn requirement_of(name: &str) -> Requirement {
     }
 }
 
-pub(crate) const fn describe_requirement(requirement: Requirement) -> &'static str {
+/// What a caller needs for `requirement`, in words.
+pub const fn describe_requirement(requirement: Requirement) -> &'static str {
     match requirement {
         Requirement::Everything => "all capabilities, without resource restrictions",
         Requirement::Nothing => "no capability",
@@ -62,7 +63,9 @@ mod tests {
         assert!(methods_requiring(Requirement::Nothing).len() > 20);
         for method in methods_requiring(Requirement::Nothing) {
             assert!(
-                (method.starts_with("Show") || method.ends_with("Stats"))
+                (method.starts_with("Show")
+                    || method.ends_with("Stats")
+                    || method == "ChangeAccount")
                     && !method.contains("Config"),
                 "{method}"
             );
@@ -78,7 +81,7 @@ mod tests {
         // A commit may contain secrets, so its handler writes the details. The start of a capture is audited.
         assert_eq!(
             others.map(|it| it.name).collect::<BTreeSet<_>>(),
-            ["CommitConfig", "ReadCapture"].into()
+            ["CommitConfig", "DeleteObject", "PutObject", "ReadCapture"].into()
         );
     }
 

@@ -13,7 +13,8 @@ use crate::backend::ports::ApiError;
 /// headers above 16 KiB.
 const MAX_STATUS_MESSAGE_BYTES: usize = 4 * 1024;
 
-pub(crate) fn invalid_argument(error: &impl Display) -> Status {
+/// The status for a malformed request.
+pub fn invalid_argument(error: &impl Display) -> Status {
     Status::invalid_argument(sanitize_message(&error.to_string()))
 }
 

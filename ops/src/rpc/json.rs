@@ -1,7 +1,8 @@
 //! Converts protobuf messages to and from JSON by reflection. The output equals that of `--json`.
 
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value as Field,
+    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _,
+    Value as Field,
 };
 use serde_json::{Map, Value};
 
@@ -26,8 +27,17 @@ fn field_to_json(field: &Field) -> Value {
         Field::String(it) => it.as_str().into(),
         Field::Message(it) => message_to_json(it),
         Field::List(all) => all.iter().map(field_to_json).collect(),
-        // The operator API schema has no bytes or map fields.
-        Field::Bytes(_) | Field::Map(_) => Value::Null,
+        Field::Map(all) => {
+            let member = |(key, it): (&MapKey, _)| {
+                (
+                    key.as_str().unwrap_or_default().to_owned(),
+                    field_to_json(it),
+                )
+            };
+            all.iter().map(member).collect()
+        }
+        // The operator API schema has no bytes fields.
+        Field::Bytes(_) => Value::Null,
     }
 }
 
@@ -42,6 +52,15 @@ pub(super) fn message_from_json(
         let field = find_field(&message.descriptor(), name)?;
         let read = match value {
             Value::Null if field.supports_presence() => continue,
+            Value::Object(all) if field.is_map() => {
+                let entry = |(key, it): (&String, _)| {
+                    Some((
+                        MapKey::String(key.clone()),
+                        Field::String(text_from_json(it)?),
+                    ))
+                };
+                all.iter().map(entry).collect::<Option<_>>().map(Field::Map)
+            }
             Value::Array(all) if field.is_list() => {
                 let items = all.iter().map(|it| scalar_from_json(&field, it));
                 items.collect::<Option<_>>().map(Field::List)
@@ -54,6 +73,11 @@ pub(super) fn message_from_json(
             | Value::Object(_) => scalar_from_json(&field, value).filter(|_| !field.is_list()),
         };
         let wrong = || {
+            if field.is_map() {
+                return format!(
+                    "{name} must be an object of strings, numbers, booleans or lists of them"
+                );
+            }
             let list = if field.is_list() { "a list " } else { "" };
             let kind = format!("{:?}", field.kind()).to_lowercase();
             format!("{name} must be {list}of type {kind}")
@@ -65,7 +89,7 @@ pub(super) fn message_from_json(
 }
 
 /// Adds one URL query parameter to `fields`, converted to the JSON type of its field.
-pub(crate) fn add_query_parameter(
+pub fn add_query_parameter(
     descriptor: &MessageDescriptor,
     (name, text): (&str, &str),
     fields: &mut Map<String, Value>,
@@ -91,6 +115,22 @@ fn find_field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescrip
         let known = if names.is_empty() { "nothing" } else { &names };
         format!("unknown field '{name}'; valid fields: {known}")
     })
+}
+
+/// Converts a value of a map to text, with one item of a list on each line. `null` is the empty text.
+fn text_from_json(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => Some(String::new()),
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        Value::Array(all) => Some(
+            all.iter()
+                .map(text_from_json)
+                .collect::<Option<Vec<_>>>()?
+                .join("\n"),
+        ),
+        Value::Object(_) => None,
+    }
 }
 
 /// Converts a JSON scalar to a field value. Requests have only booleans, strings and unsigned integers.

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use serde_json::{Map, Value};
@@ -20,34 +21,62 @@ static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     methods.collect()
 });
 
-pub(crate) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor, Status> {
+/// The descriptor of the gRPC method `name`.
+pub fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor, Status> {
     let found = METHODS.iter().find(|call| call.name() == name);
-    found.ok_or_else(|| Status::internal(format!("the schema has no call {name}")))
+    found.ok_or_else(|| Status::internal("the schema has no such call"))
 }
 
-/// Calls the gRPC method `name` with the JSON `fields` as `caller`, locally or at `node`.
-pub(crate) async fn call_by_name(
+/// Encodes the JSON `fields` as a request of the gRPC method `name`.
+pub fn encode_request(name: &str, fields: &Map<String, Value>) -> Result<Vec<u8>, Status> {
+    let message = json::message_from_json(method_descriptor(name)?.input(), fields);
+    Ok(message
+        .map_err(|why| error::invalid_argument(&why))?
+        .encode_to_vec())
+}
+
+/// Decodes a reply of the gRPC method `name` into JSON.
+pub fn decode_reply(name: &str, message: Bytes) -> Result<Value, Status> {
+    let reply = DynamicMessage::decode(method_descriptor(name)?.output(), message);
+    Ok(json::message_to_json(
+        &reply.map_err(|error| Status::internal(error.to_string()))?,
+    ))
+}
+
+/// Calls the gRPC method `name` with an encoded `message` as `caller`, locally or at `node`.
+pub(crate) async fn call_encoded(
     slot: &BackendSlot,
     (caller, node): (Caller, Option<String>),
     name: &str,
-    fields: &Map<String, Value>,
-) -> Result<Value, Status> {
+    message: &[u8],
+) -> Result<Bytes, Status> {
     /// Length of the gRPC message prefix: a compression flag and the message length.
     const GRPC_PREFIX_BYTES: usize = 5;
-    let call = method_descriptor(name)?;
-    let message = json::message_from_json(call.input(), fields)
-        .map_err(|why| error::invalid_argument(&why))?
-        .encode_to_vec();
     let length = u32::try_from(message.len()).map_err(|error| error::invalid_argument(&error))?;
-    let body = [&[0][..], &length.to_be_bytes(), &message].concat();
-    let path = format!("/{}/{name}", call.parent_service().full_name());
+    let body = [&[0][..], &length.to_be_bytes(), message].concat();
+    let path = format!(
+        "/{}/{name}",
+        method_descriptor(name)?.parent_service().full_name()
+    );
     let request = grpc_request(&path, body)?;
     let reply =
         reply_body(dispatch::authorize_and_route(slot, caller, node, request).await?).await?;
-    let encoded = reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
-    let reply = DynamicMessage::decode(call.output(), encoded);
-    let reply = reply.map_err(|error| Status::internal(error.to_string()))?;
-    Ok(json::message_to_json(&reply))
+    let start = GRPC_PREFIX_BYTES.min(reply.len());
+    Ok(Bytes::from(reply).slice(start..))
+}
+
+/// As [`call_encoded`], with a JSON request and reply.
+pub(crate) async fn call_by_name(
+    slot: &BackendSlot,
+    caller_and_node: (Caller, Option<String>),
+    name: &str,
+    fields: &Map<String, Value>,
+) -> Result<Value, Status> {
+    let message = encode_request(name, fields)?;
+    decode_reply(
+        name,
+        call_encoded(slot, caller_and_node, name, &message).await?,
+    )
 }
 
 #[cfg(test)]
@@ -65,7 +94,7 @@ mod tests {
             let is_plain =
                 [Kind::Bool, Kind::String, Kind::Uint32, Kind::Uint64].contains(&field.kind());
             assert!(
-                is_plain && !["node", "offset"].contains(&field.name()),
+                (is_plain || field.is_map()) && !["node", "offset"].contains(&field.name()),
                 "{}",
                 field.full_name()
             );

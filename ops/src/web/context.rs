@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use recovery::{CloseReason, ConnectionId, Event, HubStats};
+use recovery::{ConnectionId, Event, HubStats};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::sync::oneshot;
 
+use super::link::Frame;
 use super::port::{WebBackend, WebSettings};
 use crate::backend::slot::BackendSlot;
 
@@ -19,6 +20,8 @@ pub(super) struct ServerStatus {
     pub(super) websocket_stats: HubStats,
     pub(super) calls_in_progress: InProgressCallCounter,
     pub(super) listen_error: Option<String>,
+    /// Why the web process has ended, until its successor answers.
+    pub(super) process_failure: Option<String>,
 }
 
 /// State shared by all tasks of the HTTPS server.
@@ -64,11 +67,4 @@ pub(super) struct WebSocketHandle {
     pub(super) frames: MailboxSender<Frame>,
     /// Dropping this closes the socket, even if it is blocked in a write.
     pub(super) _close_on_drop: oneshot::Sender<()>,
-}
-
-#[derive(Debug)]
-pub(super) enum Frame {
-    Text(Option<u64>, Arc<str>),
-    Ping(u64),
-    Close(CloseReason),
 }

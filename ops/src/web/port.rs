@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
+use serde::{Deserialize, Serialize};
 use types::Instant;
 use types::access::AuthenticatedClient;
 
@@ -21,8 +23,17 @@ pub trait WebBackend: Send + Sync + 'static {
     fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
     /// Looks up the client whose API key or login has this `id`; `None` if that credential is no longer valid.
     fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient>;
-    /// Verifies a user's password and returns a login token.
-    fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String>;
+    /// Verifies a user's credentials, and issues a login token.
+    fn login(
+        &self,
+        request: LoginRequest,
+        from: IpAddr,
+    ) -> BoxFuture<'_, Result<Login, LoginError>>;
+    /// Begins a login at the OpenID provider, which sends the browser back to `redirect_uri`.
+    fn start_openid_login(
+        &self,
+        redirect_uri: String,
+    ) -> BoxFuture<'_, Result<OpenIdStart, LoginError>>;
     /// Ends the login of `client` on both nodes. Fails for an API key.
     fn logout(&self, client: AuthenticatedClient, from: IpAddr) -> ReplyFuture<'_, ()>;
     /// The liveness of the peer node.
@@ -59,6 +70,8 @@ pub struct WebSettings {
     pub max_requests_per_second: u32,
     /// Whether the `/metrics` endpoint is enabled.
     pub prometheus_enabled: bool,
+    /// Whether an OpenID provider is configured.
+    pub offers_openid: bool,
     /// What the generated certificates must cover.
     pub certificates: CertificateSettings,
 }
@@ -72,6 +85,60 @@ pub struct CertificateSettings {
     pub router_addresses: BTreeSet<IpAddr>,
     /// For each internal address of a host service, the address that the client has used.
     pub router_address_by_internal: BTreeMap<IpAddr, IpAddr>,
+}
+
+/// The credentials of a login.
+#[derive(Deserialize, Serialize)]
+pub enum LoginRequest {
+    /// A local or LDAP user's password.
+    Password {
+        /// The user's name.
+        user: String,
+        /// The password.
+        password: String,
+        /// The code of the user's authenticator app; may be empty.
+        code: String,
+    },
+    /// The end of a login at the OpenID provider.
+    OpenId {
+        /// The provider's authorization code.
+        code: String,
+        /// The secret from [`OpenIdStart`].
+        verifier: String,
+        /// The redirect URI with which the login began.
+        redirect_uri: String,
+    },
+}
+
+/// A successful login.
+#[derive(Deserialize, Serialize)]
+pub struct Login {
+    /// The bearer token.
+    pub token: String,
+    /// When it expires, in Unix milliseconds.
+    pub expires_unix_ms: u64,
+}
+
+/// Why a login has failed. The text is for a client that has not logged in.
+#[derive(Debug, Deserialize, Serialize)]
+pub enum LoginError {
+    /// The credentials are wrong, or give no access.
+    Refused(String),
+    /// The password is right, and the user's authenticator app must supply a code too.
+    CodeRequired,
+    /// The directory does not answer.
+    Unavailable(String),
+}
+
+/// What a browser needs for a login at the OpenID provider. The node keeps none of it.
+#[derive(Deserialize, Serialize)]
+pub struct OpenIdStart {
+    /// The provider's login page.
+    pub url: String,
+    /// The `state` that the provider returns with the code.
+    pub state: String,
+    /// The secret that redeems the code (RFC 7636).
+    pub verifier: String,
 }
 
 /// A completed REST call, for telemetry.

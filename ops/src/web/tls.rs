@@ -22,7 +22,8 @@ struct CustomCertificate {
     file: PathBuf,
     /// The file's content when last read, which may have been invalid.
     pem: Vec<u8>,
-    acceptor: TlsAcceptor,
+    /// The last valid content.
+    key_and_chain: String,
     leaf_der: Vec<u8>,
 }
 
@@ -33,9 +34,10 @@ impl CustomCertificate {
         let leaf = CertificateDer::pem_slice_iter(&pem)
             .next()
             .ok_or("the file contains no certificate")??;
+        acceptor_for(&pem)?;
         Ok(Self {
             file: file.to_owned(),
-            acceptor: acceptor_for(&pem)?,
+            key_and_chain: String::from_utf8_lossy(&pem).into_owned(),
             leaf_der: leaf.to_vec(),
             pem,
         })
@@ -60,7 +62,7 @@ impl CustomCertificate {
 }
 
 /// The TLS configuration for the key and certificate chain in `pem`.
-fn acceptor_for(pem: &[u8]) -> Result<TlsAcceptor, Box<dyn Error>> {
+pub fn acceptor_for(pem: &[u8]) -> Result<TlsAcceptor, Box<dyn Error>> {
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the file contains no private key")?;
     let provider = Arc::new(identity::crypto_provider());

@@ -1,6 +1,7 @@
-//! Sample replies of `show tunnels` and `tunnel add-user`.
+//! Sample replies of `show tunnels` and of the calls for objects.
 
 use proto::ops::{
+    ListObjectsRequest, ObjectsReply, PrepareObjectReply, PrepareObjectRequest,
     PrepareTunnelUserReply, PrepareTunnelUserRequest, ShowTunnelsRequest, Tunnel, TunnelPeer,
     TunnelsReply,
 };
@@ -28,6 +29,30 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
         Ok(TunnelsReply {
             tunnels: vec![tunnel],
             ..TunnelsReply::default()
+        })
+    });
+    calls.register(|it: PrepareObjectRequest, _| {
+        let notes = vec![format!(
+            "{} {} {} {:?}",
+            it.action, it.kind, it.name, it.fields
+        )];
+        Ok(PrepareObjectReply {
+            name: it.name,
+            notes,
+            ..PrepareObjectReply::default()
+        })
+    });
+    calls.register(|_: ListObjectsRequest, _| {
+        let fields = [("vlan", "30"), ("address", "198.19.30.1/24")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let objects = vec![proto::ops::Object {
+            name: "guest".to_owned(),
+            fields: fields.into(),
+        }];
+        Ok(ObjectsReply {
+            objects,
+            total: 1,
+            ..ObjectsReply::default()
         })
     });
     calls.register(|it: PrepareTunnelUserRequest, _| {

@@ -1,9 +1,11 @@
 // @ts-check
 // The tables of DHCP servers, reservations, relays and clients.
 
+import { editable } from "./context.js";
 import { interfaceName } from "./interfaces.js";
 import { addButton, listCard } from "./list.js";
-import { reservationsOf, withLength } from "./networks.js";
+import { withLength } from "./networks.js";
+import { objectTable } from "./objects.js";
 
 /** @import { Context } from "./context.js" */
 /** @import { Entry } from "./tree.js" */
@@ -12,7 +14,7 @@ import { reservationsOf, withLength } from "./networks.js";
 const subnet = (entry) => `${interfaceName(entry)} ${withLength(entry.up("address") ?? entry)}`;
 
 /** @param {Context} context */
-export function dhcp(context) {
+function tables(context) {
   const interfaces = context.router.all("node device-interface network-interface");
   const addresses = interfaces.flatMap((it) => it.all("address")).filter((it) => !it.name.includes(":"));
   const servers = addresses.flatMap((it) => it.all("host-service")).filter((it) => it.name === "dhcp-server");
@@ -35,10 +37,11 @@ export function dhcp(context) {
       }),
     }),
     listCard(context, {
-      title: "Reservations",
-      rows: servers.flatMap(reservationsOf),
+      title: "Static assignments",
+      note: "Reservations inside a DHCP server, which can have options or a client identifier.",
+      rows: servers.flatMap((it) => [...it.all("static-assignment"), ...it.all("address-pool static-assignment")]),
       columns: { Address: "address", Name: "host-name", Interface: interfaceName, MAC: "link-layer-address", "Client ID": "client-identifier", Description: "description" },
-      add: addButton(context, "reservation", { parents: servers, list: "static-assignment", choice: ["DHCP server", subnet] }),
+      add: addButton(context, "static assignment", { parents: servers, list: "static-assignment", choice: ["DHCP server", subnet] }),
     }),
     listCard(context, {
       title: "Client, relay and DNS",
@@ -47,3 +50,6 @@ export function dhcp(context) {
     }),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const dhcp = (view) => Promise.all([objectTable(view, "host", "Known hosts"), editable(view, tables)]);

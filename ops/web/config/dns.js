@@ -1,26 +1,27 @@
 // @ts-check
 // The tables of local DNS names, domains and upstream resolvers.
 
+import { may } from "../api.js";
 import { button, h, panel } from "../dom.js";
-import { addDnsName, editResolvers } from "../tasks/dns.js";
-import { addButton, listCard } from "./list.js";
+import { editable } from "./context.js";
+import { leafField } from "./field.js";
+import { setLeaf } from "./form.js";
+import { addButton, editsDialog, listCard } from "./list.js";
+import { objectTable } from "./objects.js";
 
 /** @param {import("./context.js").Context} context */
-export function dns(context) {
+function tables(context) {
   const block = context.router.child("dns", []);
-  const types = Object.entries({ text: "TXT", "mail-exchanger": "MX", "service-target": "SRV" });
+  const editResolvers = () => {
+    const { element, read } = leafField(block, block.schema("server"), block.data?.server, "Resolvers");
+    editsDialog(context, "Edit upstream resolvers", () => setLeaf(block, block.schema("server"), read()), element);
+  };
   return [
     listCard(context, {
-      title: "DNS names",
-      rows: block.all("record"),
-      columns: {
-        Name: (it) => it.name,
-        Addresses: "address",
-        "Alias of": "alias-of",
-        "Other records": (it) => types.flatMap(([leaf, type]) => (it.data?.[leaf] ? type : [])).join(", "),
-        Description: "description",
-      },
-      add: button("Add DNS name…", () => addDnsName(context), ".primary"),
+      title: "TXT, MX and SRV records",
+      rows: block.all("record").filter(({ data }) => data?.text || data?.["mail-exchanger"] || data?.["service-target"]),
+      columns: { Name: (it) => it.name, Description: "description" },
+      add: addButton(context, "record", { parents: [block], list: "record" }),
     }),
     listCard(context, {
       title: "Domains",
@@ -29,6 +30,9 @@ export function dns(context) {
       columns: { Name: (it) => it.name, Servers: "server", Local: "local", Description: "description" },
       add: addButton(context, "domain", { parents: [block], list: "domain" }),
     }),
-    panel("Upstream resolvers", button("Edit…", () => editResolvers(context)), h("p", block.text("server") ?? "Those that the provider assigns.")),
+    panel("Upstream resolvers", may("config-write") && button("Edit…", editResolvers), h("p", block.text("server") ?? "Those that the provider assigns.")),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const dns = (view) => Promise.all([objectTable(view, "dns-name", "DNS names"), editable(view, tables)]);

@@ -1,6 +1,7 @@
 // @ts-check
 // The text editor of the candidate, with line numbers.
 
+import { may } from "../api.js";
 import { h } from "../dom.js";
 import { keep } from "./candidate.js";
 
@@ -9,7 +10,7 @@ import { keep } from "./candidate.js";
 /** @param {Preview} candidate */
 export function textEditor({ base, text }) {
   /** @type {HTMLTextAreaElement} */
-  const area = h("textarea", { "aria-label": "Configuration", spellcheck: "false", wrap: "off" }, text);
+  const area = h("textarea", { "aria-label": "Configuration", spellcheck: "false", wrap: "off", readonly: !may("config-write") }, text);
   const gutter = h("pre", { "aria-hidden": "true" });
   let lineCount = 0;
   const renumber = () => {

@@ -5,6 +5,7 @@ import { h, select } from "../dom.js";
 
 /** @import { Entry, Item } from "./tree.js" */
 
+const MAX_VALUES_IN_ONE_LINE = 8;
 let lastId = 0;
 
 /**
@@ -18,7 +19,8 @@ export function leafField(context, leaf, values = [], label = leaf.name) {
   const initial = values.map(String);
   const isList = leaf.kind === "leaf-list";
   // Free text can contain commas, so its lists have one value per line.
-  const isMultiline = isList && leaf.format === "text";
+  const isText = leaf.format === "text";
+  const isMultiline = isList && (isText || initial.length > MAX_VALUES_IN_ONE_LINE);
   const attributes = { id, required: leaf.required, "aria-describedby": `${id}-help` };
   const lists = leaf.reference === "network-interface" ? [leaf.reference, "tunnel"] : [leaf.reference ?? []].flat();
   const names = lists.flatMap((it) => context.up("authority")?.names(it) ?? []);
@@ -50,7 +52,7 @@ export function leafField(context, leaf, values = [], label = leaf.name) {
     /** @type {string} */
     const text = input.value;
     if (text === untouched) return initial;
-    const words = isList ? text.split(isMultiline ? "\n" : /[\s,]+/) : [text];
+    const words = isList ? text.split(isText ? "\n" : /[\s,]+/) : [text];
     return [...new Set(words.map((it) => it.trim()).filter(Boolean))];
   };
   return { element, read };

@@ -1,13 +1,12 @@
 // @ts-check
 // Builds the form for any block of the schema, and turns its input into edits for both halves of a shared interface.
 
-import { button, closer, dialog, doing, h } from "../dom.js";
+import { button, h } from "../dom.js";
 import { quote } from "../words.js";
 import { leafField } from "./field.js";
 import { Entry, isBlock, members } from "./tree.js";
 
 /** @import { Data, Item } from "./tree.js" */
-/** @import { Context } from "./context.js" */
 /** @typedef {{element: HTMLElement | HTMLElement[], edits: (target: Entry) => string[], read?: () => string[]}} Part */
 
 const PER_NODE = ["utility-ip-address", "priority", "interface-name", "unicast-peer"];
@@ -24,6 +23,8 @@ const PROMINENT = {
   "host-service": ["access-policy"],
   "dhcp-server": ["max-lease-time", "domain-name", "domain-server", "address-pool", "static-assignment"],
   "address-pool": ["pool-type", "tenant-name"],
+  ldap: ["ca-certificate", "bind-dn", "bind-password", "group"],
+  openid: ["client-secret", "group"],
   "static-assignment": ["description", "link-layer-address"],
   "redundancy-group": ["member"],
   address: ["gateway", "utility-ip-address"],
@@ -32,8 +33,7 @@ const PROMINENT = {
   "access-policy": ["permission"],
   "nat-rule": ["source", "destination", "egress-interface", "to-address", "description"],
   assertion: ["ingress-interface", "source", "destination", "protocol", "destination-port"],
-  record: ["address", "alias-of", "description"],
-  dns: ["server"],
+  record: ["text", "mail-exchanger", "service-target"],
   tunnel: ["description", "tenant", "address", "uplink", "remote-network"],
   wireguard: ["listen-port", "peer"],
   ipsec: ["remote-address", "pre-shared-key", "local-id", "remote-id"],
@@ -170,64 +170,11 @@ export class BlockForm {
 }
 
 /** @type {(entry: Entry, keys: string[]) => string[]} Deletes an entry, so that the one with these keys which the same edits create gets its comments. */
-export function renaming(entry, keys) {
+function renaming(entry, keys) {
   return [entry, entry.half].flatMap((it) => (it?.data ? [`move ${it.path} to ${keys.map(quote).join(" ")}`, `delete ${new Entry(it.item, undefined, it.parent, keys).path}`] : []));
 }
 
 /** @param {Entry} entry */
 function assertNew(entry) {
   if (entry.data) throw new Error(`${entry.item.name} ${entry.name} already exists.`);
-}
-
-/** @type {(path: string, item: Item, data: Data) => string[]} */
-function blockLines(path, item, data) {
-  const own = [path, item.name, ...new Entry(item, data).keys.map(quote)].join(" ");
-  const lines = item.items.filter((it) => it.kind !== "key").flatMap((child) =>
-    members(data, child.name).flatMap((it) => (isBlock(child) ? blockLines(own, child, it) : `${own} ${child.name} ${quote(String(it))}`)));
-  return lines.length > 0 ? lines : [own];
-}
-
-/** @type {(parent: Entry, list: string, data: Data) => string[]} The edits that write an entry, on both halves of a shared interface. */
-export const entryLines = (parent, list, data) => written(parent).flatMap((it) => blockLines(it.path, parent.schema(list), data));
-
-/** @type {typeof entryLines} The same for an entry that must not exist yet. */
-export function creation(parent, list, data) {
-  assertNew(parent.child(list, new Entry(parent.schema(list), data).keys));
-  return entryLines(parent, list, data);
-}
-
-/**
- * A form that saves its edits to the candidate, or goes on to commit them. It stays open, with the error, if they fail.
- * @param {Context} context
- * @param {string} title
- * @param {() => string[] | Promise<string[]>} edits
- * @param {unknown[]} content
- * @returns {HTMLDialogElement} Dispatches "saved" when the candidate has the edits.
- */
-export function formDialog(context, title, edits, ...content) {
-  const error = h("p.bad", { role: "alert" });
-  const [now, later] = [h("button.primary", "Review and commit…"), h("button", "Save to candidate")];
-  const onsubmit = doing(async (/** @type {unknown} */ _, /** @type {SubmitEvent} */ { submitter }) => {
-    try {
-      await context.apply(await edits(), submitter === now);
-    } catch (cause) {
-      error.textContent = /** @type {Error} */ (cause).message.replace(/^edit \d+: | \(line \d+\)/g, "");
-      return;
-    }
-    try {
-      const subject = title.startsWith("Add ") ? ` ${form.querySelector("input[required]:not([type=password])")?.value ?? ""}` : "";
-      if (submitter === now) await context.commit(context.candidate.change_count === 0 ? (title + subject).trim() : "");
-    } finally {
-      box.close();
-      box.dispatchEvent(new Event("saved"));
-    }
-  });
-  const form = h("form", { onsubmit, oninput: () => error.replaceChildren() }, content, h("footer", error, h("div.row", now, later, closer("Cancel"))));
-  // The browser cannot point at a missing value in a folded section.
-  form.addEventListener("invalid", (/** @type {Event} */ event) => {
-    for (const section of form.querySelectorAll("details")) section.open ||= section.contains(event.target);
-  }, true);
-  const box = dialog(title, form);
-  box.classList.add("wide");
-  return box;
 }

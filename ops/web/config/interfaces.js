@@ -1,11 +1,10 @@
 // @ts-check
 // The tables of network interfaces, devices and redundancy groups.
 
-import { button } from "../dom.js";
-import { addNetwork } from "../tasks/network.js";
-import { changeUplinkAddress } from "../tasks/uplink.js";
+import { editable } from "./context.js";
 import { addButton, listCard } from "./list.js";
-import { ipv4Address, isUplink, withLength } from "./networks.js";
+import { withLength } from "./networks.js";
+import { objectTable } from "./objects.js";
 import { isPrimary, otherNode } from "./tree.js";
 
 /** @import { Context } from "./context.js" */
@@ -29,13 +28,14 @@ const addressSources = (entry) => [
 ];
 
 /** @param {Context} context */
-export function interfaces(context) {
+function tables(context) {
   const { router } = context;
   const devices = router.all("node device-interface");
   const pair = router.all("node").filter(isPrimary).map((it) => Object.assign(it, { half: otherNode(it) })).filter((it) => it.half);
   return [
     listCard(context, {
       title: "Network interfaces",
+      note: "All settings of the networks and uplinks. Delete here removes only this entry.",
       rows: devices.flatMap((it) => it.all("network-interface")),
       columns: {
         Name: "name",
@@ -46,11 +46,7 @@ export function interfaces(context) {
         Tenant: "tenant",
         Description: "description",
       },
-      add: [
-        addButton(context, "custom interface", { parents: devices, list: "network-interface", choice: ["device", interfaceName], initial: () => ({ address: [{}] }) }),
-        button("Add network…", () => addNetwork(context), ".primary"),
-      ],
-      tools: (it) => isUplink(it) && ipv4Address(it) && button("Change address…", () => changeUplinkAddress(context, it), ".small"),
+      add: addButton(context, "custom interface", { parents: devices, list: "network-interface", choice: ["device", interfaceName], initial: () => ({ address: [{}] }) }),
     }),
     listCard(context, {
       title: "Devices",
@@ -72,3 +68,6 @@ export function interfaces(context) {
     }),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const interfaces = (view) => Promise.all([objectTable(view, "network", "Networks"), objectTable(view, "uplink", "Uplinks"), editable(view, tables)]);

@@ -1,9 +1,11 @@
 // @ts-check
 // A table of configuration entries, with buttons to add, edit and delete them.
 
+import { may } from "../api.js";
 import { button, field, h, panel, select } from "../dom.js";
-import { PagedTable } from "../paged-table.js";
-import { BlockForm, formDialog } from "./form.js";
+import { localPage, PagedTable } from "../paged-table.js";
+import { BlockForm } from "./form.js";
+import { formDialog } from "./form-dialog.js";
 
 /** @import { Data, Entry } from "./tree.js" */
 /** @import { Context } from "./context.js" */
@@ -20,24 +22,27 @@ const inWords = (value) => (value === "true" ? "yes" : value === "false" ? "no" 
  * @param {HTMLElement | HTMLElement[]} [list.add] Without this button, rows cannot be deleted either.
  * @param {string} [list.note]
  * @param {(entry: Entry) => string[]} [list.deletion]
- * @param {(entry: Entry) => unknown} [list.tools] More buttons for a row.
  */
-export function listCard(context, { title, rows, columns, add, note, tools, deletion = (it) => it.deletion() }) {
+export function listCard(context, { title, rows, columns, add, note, deletion = (it) => it.deletion() }) {
   const cells = Object.entries(columns).map(([title, column]) => ({ title, value: (/** @type {Entry} */ it) => (typeof column === "string" ? inWords(it.text(column)) : column(it)) || null }));
   const buttons = (/** @type {Entry} */ it) =>
-    h("span.tools", tools?.(it), editButton(context, it), add && button("Delete", () => context.apply(deletion(it)), ".small"));
-  const list = new PagedTable(title, [...cells, { title: "", draw: buttons }], { key: (it) => it.path });
-  list.show(rows);
-  return panel(title, [list.filter, add], note && h("p.faint", note), list.element);
+    may("config-write") && h("span.tools", editButton(context, it), add && button("Delete", () => context.apply(`Delete ${it.item.name} ${it.name}`, deletion(it)), ".small"));
+  const text = (/** @type {Entry} */ row) => cells.map((it) => it.value(row)).join(" ");
+  const list = new PagedTable(title, [...cells, { title: "", value: buttons }], { key: (it) => it.path, load: async (query) => localPage(rows, text, query) });
+  list.refresh();
+  return panel(title, [list.filter, may("config-write") && add], note && h("p.faint", note), list.element);
 }
 
-/** @type {(context: Context, entry: Entry, label?: string) => HTMLElement} */
-export function editButton(context, entry, label = "Edit…") {
+/** @type {(context: Context, title: string, edits: () => string[], ...content: unknown[]) => void} */
+export const editsDialog = (context, title, edits, ...content) => void formDialog(context.view, title, (mustBeValid) => context.apply(title, edits(), mustBeValid), content);
+
+/** @type {(context: Context, entry: Entry) => HTMLElement} */
+function editButton(context, entry) {
   const open = () => {
     const form = new BlockForm(entry);
-    formDialog(context, `Edit ${entry.item.name} ${entry.name}`, () => form.edits(entry.parent ?? context.authority), h("p.faint", entry.item.help), form.element);
+    editsDialog(context, `Edit ${entry.item.name} ${entry.name}`, () => form.edits(entry.parent ?? context.authority), h("p.faint", entry.item.help), form.element);
   };
-  return button(label, open, ".small");
+  return button("Edit…", open, ".small");
 }
 
 /**
@@ -65,6 +70,6 @@ export function addButton(context, noun, { parents, list, choice, initial }) {
     /** @type {HTMLSelectElement} */
     const chosen = select({ "aria-label": choice?.[0], onchange }, parents.map((it, index) => [index, choice?.[1](it)]));
     body.append(form.element);
-    formDialog(context, `Add ${noun}`, () => form.edits(parent), choice && field(choice[0], chosen), body);
+    editsDialog(context, `Add ${noun}`, () => form.edits(parent), choice && field(choice[0], chosen), body);
   });
 }

@@ -1,39 +1,19 @@
 // @ts-check
 // The tables of port forwards, source NAT, NAT rules, 1:1 NAT and NAT pools.
 
-import { button } from "../dom.js";
-import { addPortForward } from "../tasks/forward.js";
+import { editable } from "./context.js";
 import { CONDITION_COLUMNS } from "./firewall.js";
 import { interfaceName } from "./interfaces.js";
-import { addButton, editButton, listCard } from "./list.js";
-import { access, destinations, routesOf, transports } from "./policy.js";
+import { addButton, listCard } from "./list.js";
+import { objectTable } from "./objects.js";
 
 /** @import { Context } from "./context.js" */
-/** @import { Entry } from "./tree.js" */
 
 /** @param {Context} context */
-export function nat(context) {
-  const { authority, router } = context;
+function tables(context) {
+  const { router } = context;
   const interfaces = router.all("node device-interface network-interface");
-  const services = new Map(authority.all("service").map((it) => [it.name, it]));
-  const service = (/** @type {Entry} */ route) => services.get(route.data?.["service-name"]) ?? authority.blank("service");
   return [
-    listCard(context, {
-      title: "Port forwards",
-      rows: router.all("service-route").filter((it) => it.text("nat-target")),
-      columns: {
-        Name: "name",
-        "Public address": (it) => destinations(service(it)),
-        Ports: (it) => transports(service(it)),
-        Server: "nat-target",
-        "Server port": "port-target",
-        Access: (it) => access(service(it)),
-        Description: (it) => service(it).text("description"),
-      },
-      add: button("Add port forward…", () => addPortForward(context), ".primary"),
-      tools: (it) => editButton(context, service(it), "Edit service…"),
-      deletion: (it) => [...it.deletion(), ...(routesOf(service(it)).length === 1 ? service(it).deletion() : [])],
-    }),
     listCard(context, {
       title: "Source NAT",
       rows: interfaces,
@@ -60,3 +40,6 @@ export function nat(context) {
     }),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const nat = (view) => Promise.all([objectTable(view, "port-forward", "Port forwards"), editable(view, tables)]);

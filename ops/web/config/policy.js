@@ -2,8 +2,9 @@
 // The tables of services, service routes, access rules and tenants.
 
 import { button, field, select } from "../dom.js";
-import { BlockForm, formDialog } from "./form.js";
-import { addButton, listCard } from "./list.js";
+import { editable } from "./context.js";
+import { BlockForm } from "./form.js";
+import { addButton, editsDialog, listCard } from "./list.js";
 import { allNetworks, isUplink } from "./networks.js";
 import { bits } from "./prefix.js";
 import { members } from "./tree.js";
@@ -12,17 +13,17 @@ import { members } from "./tree.js";
 /** @import { Data, Entry } from "./tree.js" */
 
 /** @param {Entry} service */
-export const destinations = (service) => [service.text("address"), service.text("interface-address")].filter(Boolean).join(", ");
+const destinations = (service) => [service.text("address"), service.text("interface-address")].filter(Boolean).join(", ");
 
 /** @param {Entry} service */
-export function transports(service) {
+function transports(service) {
   const range = (/** @type {Entry} */ it) => [it.name, it.text("end-port")].filter(Boolean).join("-");
   const listed = service.all("transport").map((it) => `${it.name} ${it.all("port-range").map(range).join(", ")}`.trim());
   return [...listed, ...service.all("ip-protocol").map((it) => `protocol ${it.name}`)].join("; ") || "any";
 }
 
 /** @param {Entry} service */
-export function access(service) {
+function access(service) {
   const entries = service.all("access-policy");
   const rules = entries.map((it) => `${it.text("permission")} ${it.name}`);
   // Allowed sources restrict a public service, unless it covers all destinations. Beside a denial, they may be exceptions to it.
@@ -34,7 +35,7 @@ export function access(service) {
 }
 
 /** @param {Entry} service Returns its routes on all routers. */
-export const routesOf = (service) => service.parent?.all("router service-route").filter((it) => it.text("service-name") === service.name) ?? [];
+const routesOf = (service) => service.parent?.all("router service-route").filter((it) => it.text("service-name") === service.name) ?? [];
 
 /** @param {Entry} route */
 function delivery(route) {
@@ -86,11 +87,11 @@ function addService(context) {
     const routeEdits = data ? new BlockForm(router.blank("service-route"), { ...data, name, "service-name": name }).edits(router) : [];
     return [...form.edits(authority), ...routeEdits];
   };
-  formDialog(context, "Add service", save, field("Route", route), form.element);
+  editsDialog(context, "Add service", save, field("Route", route), form.element);
 }
 
 /** @param {Context} context */
-export function services(context) {
+function tables(context) {
   const { authority, router } = context;
   const interfaces = allNetworks(router);
   return [
@@ -136,3 +137,6 @@ export function services(context) {
     }),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const services = (view) => editable(view, tables);

@@ -1,5 +1,5 @@
 // @ts-check
-// Compares and divides IP prefixes.
+// Compares IP prefixes.
 
 /**
  * @param {string} text An address or a prefix.
@@ -14,21 +14,4 @@ export function bits(text) {
   if (numbers.length !== (isV6 ? 8 : 4) || numbers.some(Number.isNaN)) return undefined;
   const binary = numbers.map((it) => it.toString(2).padStart(isV6 ? 16 : 8, "0")).join("");
   return (isV6 ? "6" : "4") + binary.slice(0, Number(length));
-}
-
-/** @type {(prefix: string, address: string) => boolean} */
-export const contains = (prefix, address) => Boolean(bits(address)?.startsWith(bits(prefix) ?? "none"));
-
-/**
- * @param {string} text An IPv4 address, with or without a prefix length.
- * @param {number} defaultLength
- */
-export function parseSubnet(text, defaultLength) {
-  const [, address, digits] = text.match(/^(\d+\.\d+\.\d+\.\d+)(?:\s*\/\s*(\d+))?$/) ?? [];
-  const [octets, length] = [address?.split(".").map(Number), Number(digits ?? defaultLength)];
-  if (!octets || octets.some((it) => it > 255) || length < 1 || length > 32) throw new Error(`"${text}" is not an IPv4 address and prefix length, such as 192.0.2.1/24.`);
-  const [value, size] = [octets.reduce((sum, it) => sum * 256 + it), 2 ** (32 - length)];
-  const offset = value % size;
-  const at = (/** @type {number} */ index) => [24, 16, 8, 0].map((shift) => ((value - offset + index) >>> shift) & 255).join(".");
-  return { address, length, size, offset, at };
 }

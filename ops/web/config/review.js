@@ -1,20 +1,12 @@
 // @ts-check
 // Shows the candidate's changes and problems, and commits, merges or discards it.
 
+import { live, may, revision } from "../api.js";
 import { accessChanges, changes, commit, counted } from "../commit.js";
-import { button, card, closer, dialog, download, fill, h, table, tell } from "../dom.js";
-import { current, discard, draft, errorsOf, keep, latest, preview, updates } from "./candidate.js";
+import { button, card, closer, confirmDialog, dialog, download, fill, h, table, tell } from "../dom.js";
+import { adopt, current, discard, draft, errorsOf, latest, preview, steps, undo, updates } from "./candidate.js";
 
 /** @import { Preview, Problem } from "./candidate.js" */
-
-/** @type {(title: string, action: string, work: () => void, ...content: unknown[]) => void} */
-function confirmDialog(title, action, work, ...content) {
-  const accept = () => {
-    box.close();
-    work();
-  };
-  const box = dialog(title, content, h("div.row", button(action, accept, ".primary"), closer("Cancel")));
-}
 
 /** @param {() => void} reload */
 function discardButton(reload) {
@@ -30,7 +22,7 @@ async function merge(next) {
   const merged = await preview({ rebase: true });
   const take = (/** @type {Preview} */ result) => {
     box.close();
-    keep(result.is_redundant ? null : result, result);
+    adopt(result);
     next();
   };
   const takeRunning = async () => {
@@ -63,11 +55,15 @@ export function problemLine(problem, locate) {
 /** @param {Preview} it */
 const summaryOf = (it) => (it.json ? `${counted(it.change_count, "uncommitted change")} to revision ${it.base}` : "The text has syntax errors");
 
-/** @type {(it: Preview, reload: () => void, locate?: (problem: Problem) => void) => unknown[]} */
-const findings = (it, reload, locate) => [
-  it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
+/** @param {() => void} reload */
+const newerRevision = (reload) =>
+  draft && draft.base < revision() && h("p.warn", `Revision ${revision()} is newer than the candidate, which the forms show. `, button("Merge…", () => merge(reload), ".small"));
+
+/** @type {(it: Preview, locate?: (problem: Problem) => void) => unknown[]} */
+const findings = (it, locate) => [
+  steps.map((step) => h("p", step.title, " ", button("Undo", () => undo(step), ".small"), step.notes.map((note) => h("small.line", note)))),
   h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
-  accessChanges(it.access),
+  accessChanges(it.access ?? []),
   it.change_count > 0 && h("div.bounded", changes(it.changes)),
 ];
 
@@ -83,9 +79,9 @@ export async function commitCandidate(reload, reason) {
   if (errors.length > 0) return void tell("Correct the errors before you commit", errors.map((it) => problemLine(it)));
   if (candidate.base < candidate.revision) return merge(reload);
   return commit(candidate.base, { text: (draft ?? candidate).text }, () => {
-    discard();
+    discard(true);
     reload();
-  }, reason);
+  }, reason, steps.flatMap((it) => it.notes));
 }
 
 /**
@@ -94,10 +90,10 @@ export async function commitCandidate(reload, reason) {
  * @param {() => void} reload
  */
 export function pendingBar(place, reload) {
-  const [summary, body] = [h("summary"), h("div")];
+  const [summary, body, newer] = [h("summary"), h("div"), h("div")];
   const details = h("details", summary, body);
   const tools = h("span.row", button("Check and commit…", () => commitCandidate(reload), ".primary"), discardButton(reload));
-  const bar = h("section", { "aria-label": "Candidate" }, details, tools);
+  const bar = h("section", { "aria-label": "Candidate" }, details, newer, tools);
   const draw = () => {
     if (!draft) {
       details.open = false;
@@ -106,15 +102,23 @@ export function pendingBar(place, reload) {
     const errors = latest ? errorsOf(latest).length : 0;
     const warnings = (latest?.problems.length ?? 0) - errors;
     fill(summary, latest ? summaryOf(latest) : "Uncommitted changes", errors > 0 && h("span.bad", `, ${counted(errors, "error")}`), warnings > 0 && h("span.warn", `, ${counted(warnings, "warning")}`));
-    fill(body, latest && details.open && findings(latest, reload));
+    fill(body, latest && details.open && findings(latest));
+    fill(newer, newerRevision(reload));
     if (!bar.isConnected) place.append(bar);
   };
-  details.addEventListener("toggle", () => {
+  let isChecking = false;
+  const check = async () => {
     draw();
-    if (details.open) current().catch((error) => fill(body, h("p.bad", error.message)));
-  });
+    if (!draft || isChecking) return;
+    isChecking = true;
+    await current().catch((error) => fill(body, h("p.bad", error.message)));
+    isChecking = false;
+  };
+  details.addEventListener("toggle", check);
+  updates.addEventListener("edit", check);
+  live.addEventListener("revision", check);
   updates.addEventListener("change", draw);
-  draw();
+  check();
 }
 
 /**
@@ -129,7 +133,7 @@ export function reviewCard(initial, reload, { element, locate }) {
   element.addEventListener("input", () => (summary.textContent = "The text has changed since the last check."));
   const show = (/** @type {Preview} */ it) => {
     summary.textContent = `${summaryOf(it)}.`;
-    body.replaceChildren(h("div", findings(it, reload, locate)));
+    body.replaceChildren(h("div", newerRevision(reload), findings(it, locate)));
   };
   const check = async () => {
     const candidate = await current();
@@ -140,7 +144,7 @@ export function reviewCard(initial, reload, { element, locate }) {
     return locate(errors.find((it) => it.line) ?? errors[0]);
   };
   show(initial);
-  const tools = h("span.row", button("Check and commit…", check, ".primary"), discardButton(reload));
+  const tools = may("config-write") && h("span.row", button("Check and commit…", check, ".primary"), discardButton(reload));
   return h("section.card", { "aria-label": "Candidate" }, h("header.spread", h("h2", "Candidate"), tools), summary, body);
 }
 
@@ -148,9 +152,10 @@ export function reviewCard(initial, reload, { element, locate }) {
  * Draws a view of the candidate. If the node refuses the candidate, as when its base has left the history, offers to save or discard it.
  * @param {() => void} reload
  * @param {(preview: Preview) => unknown} draw
+ * @param {boolean} [isChecked]
  */
-export function withCandidate(reload, draw) {
-  return current().then(draw, (error) => {
+export function withCandidate(reload, draw, isChecked) {
+  return current(isChecked).then(draw, (error) => {
     if (!draft) throw error;
     const { text } = draft;
     const tools = [button("Retry", reload), button("Download", () => download("candidate.conf", new Blob([text]))), discardButton(reload)];

@@ -1,27 +1,15 @@
 // @ts-check
-// The tables of address sets, hosts, port sets and assertions.
+// The tables of address sets, port sets and assertions.
 
+import { editable } from "./context.js";
 import { CONDITION_COLUMNS } from "./firewall.js";
 import { addButton, listCard } from "./list.js";
+import { objectTable } from "./objects.js";
 
 /** @param {import("./context.js").Context} context */
-export function sets(context) {
+function tables(context) {
   const { authority } = context;
   return [
-    listCard(context, {
-      title: "Address sets",
-      note: "A rule can name a set in place of addresses or ports. Other firewalls call this an alias.",
-      rows: authority.all("address-set"),
-      columns: { Name: "name", Addresses: "address", "Host names": "host-name", URL: "url", Description: "description" },
-      add: addButton(context, "address set", { parents: [authority], list: "address-set" }),
-    }),
-    listCard(context, {
-      title: "Hosts",
-      note: "A rule or set that names a host follows its MAC addresses to every IPv4 and IPv6 address.",
-      rows: authority.all("host"),
-      columns: { Name: "name", "MAC addresses": "mac-address", Reservation: "reservation", Description: "description" },
-      add: addButton(context, "host", { parents: [authority], list: "host" }),
-    }),
     listCard(context, {
       title: "Port sets",
       rows: authority.all("port-set"),
@@ -37,3 +25,6 @@ export function sets(context) {
     }),
   ];
 }
+
+/** @param {import("../navigation.js").View} view */
+export const sets = (view) => Promise.all([objectTable(view, "address-set", "Address sets"), editable(view, tables)]);

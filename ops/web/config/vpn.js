@@ -2,15 +2,15 @@
 // The tables of tunnels and of their peers, with their state.
 
 import { get } from "../api.js";
-import { badge, button, h, panel, scaled, table, time } from "../dom.js";
-import { PagedTable } from "../paged-table.js";
-import { addVpnUser } from "../tasks/vpn-user.js";
+import { badge, h, scaled, table, time } from "../dom.js";
 import { editable } from "./context.js";
-import { addButton, editButton, listCard } from "./list.js";
+import { addButton, listCard } from "./list.js";
 import { withLength } from "./networks.js";
+import { objectTable } from "./objects.js";
 
 /** @import { Context } from "./context.js" */
-/** @import { Data, Entry } from "./tree.js" */
+/** @import { Item } from "./objects.js" */
+/** @import { Data } from "./tree.js" */
 
 /** @param {Data[]} tunnels */
 export function tunnelStatus(tunnels) {
@@ -26,29 +26,10 @@ export function tunnelStatus(tunnels) {
   return table(columns, tunnels);
 }
 
-/** @param {Entry} peer A WireGuard peer, or an IPsec tunnel. */
-const keyOf = (peer) => `${peer.up("tunnel")?.name} ${peer.name}`;
-
-/** @type {(context: Context, status: (peer: Entry) => Data) => PagedTable<Entry>} */
-const peerTable = (context, status) => new PagedTable(
-  "Users and sites",
-  [
-    { title: "Name", value: (it) => `${it.name} ${it.text("description") ?? ""}`, draw: (it) => [it.name, h("small.line", h("bdi", it.text("description")))] },
-    { title: "Tunnel", value: (it) => it.up("tunnel")?.name },
-    { title: "State", value: (it) => status(it).state, draw: (it) => [badge(status(it).state), h("small.line", { title: status(it).detail }, status(it).reason)] },
-    { title: "Addresses", value: (it) => it.text(it.item.name === "peer" ? "allowed-ip" : "remote-network") },
-    { title: "Endpoint", value: (it) => status(it).endpoint },
-    { title: "Last handshake", draw: (it) => status(it).last_handshake_unix_ms && time(status(it).last_handshake_unix_ms) },
-    { title: "Received", draw: (it) => scaled(status(it).received_bytes, "B") },
-    { title: "Sent", draw: (it) => scaled(status(it).sent_bytes, "B") },
-    { title: "", draw: (it) => h("span.tools", editButton(context, it), button("Delete", () => context.apply(it.deletion()), ".small")) },
-  ],
-  { key: keyOf },
-);
-
 /** @param {Context} context */
 const tunnelList = (context) => listCard(context, {
-  title: "Tunnels",
+  title: "Tunnel settings",
+  note: "All settings of the tunnels, including those to other sites. Delete here removes only this entry.",
   rows: context.router.all("tunnel"),
   columns: {
     Name: "name",
@@ -64,24 +45,32 @@ const tunnelList = (context) => listCard(context, {
 
 /** @param {import("../navigation.js").View} view */
 export function vpn(view) {
-  /** @type {Map<string, Data>} */
-  let running = new Map();
-  let redraw = () => {};
-  const notes = view.asked(async () => {
-    /** @type {Data[]} */
-    const tunnels = (await get("/tunnels")).tunnels;
-    running = new Map(tunnels.flatMap(({ name, peers }) => peers.map((/** @type {Data} */ it) => [`${name} ${it.name}`, it])));
-    redraw();
-    return h("div", tunnels.map((it) => [
-      it.node_fault && h("p.bad", `${it.name}: ${it.node_fault}`),
-      it.public_key && h("p.faint", `${it.name} listens on UDP port ${it.listen_port}, with the public key `, h("code", it.public_key)),
-    ]));
+  /** @type {Data[]} */
+  let tunnels = [];
+  /** @type {{draw: () => void}[]} */
+  const lists = [];
+  const extend = (/** @type {{draw: () => void}} */ list) => void lists.push(list);
+  /** @type {(tunnel: string, peer?: string) => Data} */
+  const status = (tunnel, peer) => {
+    const found = tunnels.find((it) => it.name === tunnel);
+    return (peer ? found?.peers.find((/** @type {Data} */ it) => it.name === peer) : found) ?? { state: "not running" };
+  };
+  /** @type {(title: string, value: (peer: Data) => unknown) => import("../paged-table.js").Column<Item>} */
+  const ofPeer = (title, value) => ({ title, value: (it) => value(status(it.fields.tunnel, it.name)) });
+  const state = (/** @type {Data} */ it) => [badge(it.state), h("small.line", { title: it.detail }, it.reason ?? it.node_fault ?? it.peers?.find((/** @type {Data} */ peer) => peer.state === "down")?.reason)];
+  const peerColumns = [
+    ofPeer("State", state),
+    ofPeer("Last handshake", (it) => it.last_handshake_unix_ms && [time(it.last_handshake_unix_ms), h("small.line", it.endpoint)]),
+    ofPeer("Traffic", (it) => [h("div.whole", `↓ ${scaled(it.received_bytes, "B")}`), h("div.whole", `↑ ${scaled(it.sent_bytes, "B")}`)]),
+  ];
+  const keys = view.asked(async () => {
+    ({ tunnels } = await get("/tunnels"));
+    lists.forEach((it) => it.draw());
+    return tunnels.map((it) => it.public_key && h("p.faint", `${it.name} has the public key `, h("code", it.public_key)));
   });
-  return editable((context) => {
-    const peers = context.router.all("tunnel").flatMap((it) => (it.data?.ipsec ? it : it.all("wireguard peer")));
-    const list = peerTable(context, (it) => running.get(keyOf(it)) ?? { state: "not running" });
-    redraw = () => list.show(peers);
-    redraw();
-    return [panel("Users and sites", [list.filter, button("Add VPN user…", () => addVpnUser(context), ".primary")], list.element, notes), tunnelList(context)];
-  })(view);
+  return Promise.all([
+    objectTable(view, "vpn-user", "Users and sites", { columns: (usual) => [...usual, ...peerColumns], extend }),
+    objectTable(view, "tunnel", "Tunnels", { columns: (usual) => [...usual, { title: "State", value: (it) => state(status(it.name)) }], extend: (list) => (extend(list), keys) }),
+    editable(view, (context) => [tunnelList(context)]),
+  ]);
 }

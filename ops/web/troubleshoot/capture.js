@@ -23,7 +23,7 @@ export const captureCard = (post, signal) => toolCard(
     try {
       while (!reply.done) {
         await new Promise((resolve) => setTimeout(resolve, READ_INTERVAL_MS));
-        reply = await post("/capture/read", { id, stop: stop || signal.aborted });
+        reply = await post("/capture/read", { id, stop: stop || signal.aborted }, node);
         parts.push(decode(reply.data));
         progress.textContent = `Capturing: ${number(reply.packets)} packets`;
       }

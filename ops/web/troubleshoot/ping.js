@@ -1,6 +1,7 @@
 // @ts-check
 // Ping, service-ping and traceroute.
 
+import { account } from "../api.js";
 import { field, h, millis, select, table } from "../dom.js";
 import { inputField, toolCard } from "./tool.js";
 import { decision } from "./trace.js";
@@ -23,7 +24,7 @@ export const pingCard = (post) => toolCard(
   "Ping",
   async ({ tool, ...request }) => result(await post(`/${tool}`, request)),
   inputField("Destination", "destination", { required: true }),
-  field("Tool", select({ name: "tool" }, [["ping", "ping from the router"], ["service-ping", "ping as the source host"], "traceroute"])),
+  field("Tool", select({ name: "tool" }, [["ping", "ping from the router"], ...(account.is_administrator ? [["service-ping", "ping as the source host"]] : []), "traceroute"])),
   inputField("Source", "source"),
   h("button.primary", "Send"),
 );

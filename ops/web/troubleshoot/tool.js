@@ -4,7 +4,7 @@
 import { rows } from "../api.js";
 import { field, form, h, select } from "../dom.js";
 
-/** @typedef {(path: string, body: object) => Promise<any>} Post Calls the selected node. */
+/** @typedef {(path: string, body: object, node?: string) => Promise<any>} Post Calls that node, or else the selected one. */
 /** @typedef {Record<string, string>} Input The fields that are not empty. */
 
 /**

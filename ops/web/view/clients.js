@@ -1,23 +1,22 @@
 // @ts-check
 // The hosts of the inner networks with their traffic, and buttons to reserve, block and trace.
 
-import { activeNode, get, post } from "../api.js";
-import { latest, updates } from "../config/candidate.js";
-import { loadContext } from "../config/context.js";
-import { bits } from "../config/prefix.js";
-import { Entry, loadSchema, members } from "../config/tree.js";
-import { badge, button, h, number, panel, scaled, tell } from "../dom.js";
+import { activeNode, get, may, post } from "../api.js";
+import { draft, follow } from "../config/candidate.js";
+import { formDialog } from "../config/form-dialog.js";
+import { changeObject, listObjects, objectForm } from "../config/objects.js";
+import { badge, button, fill, h, number, panel, scaled, tell } from "../dom.js";
 import { PagedTable } from "../paged-table.js";
-import { block, blockingRules, labelOf, reserve, sourcesOf, unblock } from "../tasks/client.js";
 import { traceCard } from "../troubleshoot/trace.js";
 
+/** @import { Item } from "../config/objects.js" */
 /** @import { Data } from "../config/tree.js" */
 /** @import { View } from "../navigation.js" */
 
 /** @param {Data} it */
 const keyOf = (it) => `${it.interface} ${it.address} ${it.mac}`;
-/** @param {Data} it */
-const volume = (it) => Number(it.download_bytes) + Number(it.upload_bytes);
+/** @param {Data} client */
+const labelOf = ({ name, address }) => (name ? `${address} (${name})` : address);
 
 /** @param {Data} client */
 function trace(client) {
@@ -25,79 +24,79 @@ function trace(client) {
   tell(`Trace from ${labelOf(client)}`, traceCard((path, body) => post(node ? `${path}?${new URLSearchParams({ node })}` : path, body), client.address));
 }
 
-/** @returns {Promise<(client: Data) => string | undefined>} Tells how the candidate blocks a client. */
-async function blockStates() {
-  const authority = new Entry(await loadSchema(), JSON.parse(latest?.json ?? "{}").authority);
-  const changed = new Set(latest?.changes.map((it) => it.line));
-  const states = new Map(blockingRules(authority).flatMap((rule) => members(rule.data, "source").map((it) => [it, changed.has(`${rule.path} source ${it}`) ? "block uncommitted" : "blocked"])));
-  return (client) => {
-    const sources = sourcesOf(authority, client);
-    const found = sources.filter((it) => states.has(it));
-    // A rule with addresses does not follow a host that has a MAC address to its next one.
-    const isWhole = client.mac ? found[0] === sources[0] && sources[0] !== client.address : found.length === sources.length;
-    return found.length > 0 && !isWhole ? "partly blocked" : states.get(found[0]);
-  };
+/** @type {(clients: Data[]) => Promise<Data[]>} Gives each its `host`, and the `rule` that blocks its address. */
+async function addObjects(clients) {
+  const find = async (/** @type {string} */ kind, /** @type {string[]} */ values) => (values.length > 0 && may("config-read") ? (await listObjects(kind, { values, limit: 1000 })).objects : []);
+  const [hosts, rules] = await Promise.all([find("host", clients.flatMap((it) => it.mac ?? [])), find("rule", clients.map((it) => it.address))]);
+  return clients.map((client) => ({
+    ...client,
+    host: hosts.find((it) => it.fields["mac-address"].split(", ").includes(client.mac)),
+    rule: rules.find(({ fields }) => fields.source?.split(", ").includes(client.address) && fields.destination === "!router" && fields.action !== "allow" && fields.enabled === "true" && !fields.protocol),
+  }));
+}
+
+/** @param {Data} client */
+const isBlocked = ({ host, rule }) => host?.fields.blocked === "true" || Boolean(rule);
+
+/** @param {View} view @param {Data} client @param {Record<string, string>} proposal */
+function hostForm(view, { host, name, mac }, proposal) {
+  const identity = { name: /^[a-z][a-z\d-]{0,62}$/i.test(name ?? "") ? name : `host-${mac.replaceAll(":", "")}`, "mac-address": mac };
+  return objectForm(view, "host", host, { ...(!host && identity), ...proposal });
+}
+
+/** @param {View} view @param {Data} client Without a MAC address, a rule can name only the present addresses. */
+function block(view, client) {
+  const rule = { action: "reject", source: [client.address, ...client.other_addresses].join(", "), destination: "!router", description: `Block ${client.name ?? client.address}` };
+  return client.mac ? hostForm(view, client, { blocked: "true" }) : objectForm(view, "rule", undefined, rule);
+}
+
+/** @param {View} view @param {Data} client */
+function unblock(view, client) {
+  if (client.host?.fields.blocked === "true") return hostForm(view, client, { blocked: "false" });
+  /** @type {Item} */
+  const rule = client.rule;
+  const source = rule.fields.source.split(", ").filter((it) => ![client.address, ...client.other_addresses].includes(it));
+  const [title, action] = [`Unblock ${labelOf(client)}`, /** @type {"edit" | "delete"} */ (source.some((it) => !it.startsWith("!")) ? "edit" : "delete")];
+  const save = async () => void (await changeObject("rule", action, { ...rule, fields: { source: source.join(", ") } }, title));
+  return formDialog(view, title, save, h("p", `Removes the host from rule ${rule.name}.`));
 }
 
 /** @param {View} view Its argument is the initial filter. */
-export function clients(view) {
-  /** @type {Data[]} */
-  let hosts = [];
-  /** @type {(client: Data) => string | undefined} */
-  let state = () => undefined;
-  let mayEdit = true;
-  /** @type {(label: string, open: typeof block, host: Data) => HTMLElement} */
-  const action = (label, open, host) => button(label, async () => open(await loadContext(view), hosts.find((it) => keyOf(it) === keyOf(host)) ?? host), ".small");
-  const tools = (/** @type {Data} */ it) => mayEdit && h(
+export async function clients(view) {
+  /** @type {(label: string, open: (view: View, client: Data) => unknown, client: Data) => unknown} */
+  const action = (label, open, client) => may("config-write") && button(label, () => open(view, list.rows.find((it) => keyOf(it) === keyOf(client)) ?? client), ".small");
+  const tools = (/** @type {Data} */ it) => h(
     "span.tools",
-    it.mac && it.assignment !== "reservation" && !it.address.includes(":") && action("Reserve…", reserve, it),
-    [undefined, "partly blocked"].includes(state(it)) && action("Block…", block, it),
-    state(it) && action("Unblock…", unblock, it),
-    button("Trace…", () => trace(it), ".small"),
+    it.mac && !it.address.includes(":") && action(it.host?.fields.address ? "Edit…" : "Reserve…", (_, now) => hostForm(view, now, { address: now.host?.fields.address ?? now.address }), it),
+    isBlocked(it) ? action("Unblock…", unblock, it) : action("Block…", block, it),
+    may("config-read") && button("Trace…", () => trace(it), ".small"),
   );
   const details = (/** @type {Data} */ it) => [it.assignment !== "none" && it.assignment, it.other_addresses.length > 0 && `${it.other_addresses.length} more`].filter(Boolean).join(", ");
+  const name = (/** @type {Data} */ it) => ((it.name ?? it.host?.name) ? h("bdi", it.name ?? it.host.name) : h("span.faint", "unnamed"));
   /** @type {import("../paged-table.js").Column<Data>[]} */
   const columns = [
-    {
-      title: "Name",
-      value: (it) => [it.name, it.mac, state(it)].join(" "),
-      order: (it) => it.name?.toLowerCase() ?? "\uffff",
-      draw: (it) => [it.name ? h("bdi", it.name) : h("span.faint", "unnamed"), state(it) && [" ", badge(state(it))], h("small.line", it.mac)],
-    },
-    {
-      title: "Address",
-      value: (it) => [it.address, ...it.other_addresses, details(it)].join(" "),
-      order: (it) => bits(it.address) ?? "",
-      draw: (it) => [it.address, h("small.line", { title: it.other_addresses.join("\n") }, details(it))],
-    },
-    { title: "Network", value: (it) => `${it.interface} ${it.vlan ? `VLAN ${it.vlan}` : ""}`, order: (it) => it.interface, draw: (it) => [it.interface, h("small.line", it.vlan && `VLAN ${it.vlan}`)] },
-    {
-      title: "Traffic",
-      order: (it) => it.download_bps + it.upload_bps,
-      draw: (it) => [h("div.whole", { title: "Download" }, `↓ ${scaled(it.download_bps, "bit/s")}`), h("div.whole", { title: "Upload" }, `↑ ${scaled(it.upload_bps, "bit/s")}`)],
-    },
-    { title: "Total", order: volume, draw: (it) => scaled(volume(it), "B") },
-    { title: "Sessions", order: (it) => it.sessions, draw: (it) => h("a", { href: `#sessions/${it.address}` }, number(it.sessions)) },
-    { title: "", draw: tools },
+    { title: "Name", sort: "name", value: (it) => [name(it), isBlocked(it) && [" ", badge(draft ? "blocked in the candidate" : "blocked")], h("small.line", it.mac)] },
+    { title: "Address", sort: "address", value: (it) => [it.address, h("small.line", { title: it.other_addresses.join("\n") }, details(it))] },
+    { title: "Network", sort: "network", value: (it) => [it.interface, h("small.line", it.vlan && `VLAN ${it.vlan}`)] },
+    { title: "Traffic", sort: "traffic", value: (it) => [h("div.whole", { title: "Download" }, `↓ ${scaled(it.download_bps, "bit/s")}`), h("div.whole", { title: "Upload" }, `↑ ${scaled(it.upload_bps, "bit/s")}`)] },
+    { title: "Total", sort: "total", value: (it) => scaled(Number(it.download_bytes) + Number(it.upload_bytes), "B") },
+    { title: "Sessions", sort: "sessions", value: (it) => h("a", { href: `#sessions/${it.address}` }, number(it.sessions)) },
+    { title: "", value: tools },
   ];
-  const list = new PagedTable("Clients", columns, { key: keyOf, sortBy: "Traffic", empty: "No host has been seen yet." });
-  list.filter.value = list.state.filter ||= view.argument ?? "";
-  list.element.classList.add("live");
-  const note = view.asked(async () => {
-    const { clients: found, total, notes } = await get("/clients");
-    list.show((hosts = found));
-    return [total > hosts.length && `These are the busiest ${number(hosts.length)} of ${number(total)} clients.`, ...notes].map((it) => it && h("p.faint", it));
+  const notes = h("div");
+  /** @type {PagedTable<Data>} */
+  const list = new PagedTable("Clients", columns, {
+    key: keyOf,
+    initial: { sort: "traffic", search: view.argument ?? "" },
+    empty: "No host has been seen yet.",
+    async load(query) {
+      const reply = await get("/clients", { ...query, search: query.search.trim() });
+      fill(notes, reply.notes.map((/** @type {string} */ it) => h("p.faint", it)));
+      return { rows: await addObjects(reply.clients), total: reply.total };
+    },
   });
-  const redraw = () => hosts.length > 0 && list.show(hosts);
-  const onchange = async () => {
-    if (latest) state = await blockStates();
-    redraw();
-  };
-  updates.addEventListener("change", onchange, { signal: view.signal });
-  // The list needs no configuration. After any failure but a refusal, the buttons try again and report it.
-  loadContext(view).catch((error) => {
-    mayEdit = error.status !== 403;
-    redraw();
-  });
-  return panel("Clients", list.filter, list.element, note);
+  await list.refresh();
+  for (const name of ["tick", "active"]) view.on(name, () => list.refresh());
+  follow(view.signal, () => list.refresh({}));
+  return panel("Clients", list.filter, list.element, notes);
 }

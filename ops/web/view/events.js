@@ -1,19 +1,24 @@
-// The cluster's log: its end as it was when the view was opened, and what the WebSocket has brought.
+// The cluster's log. The node filters and pages it, and each new event loads the page again.
 
-import { get, live } from "../api.js";
-import { badge, card, field, h, select, table, time } from "../dom.js";
+import { get, live, may } from "../api.js";
+import { badge, field, h, panel, select, time } from "../dom.js";
+import { PagedTable } from "../paged-table.js";
 
 export async function events(view) {
-  const past = (await get("/events", { limit: 500 })).events;
-  const redraw = { oninput: () => live.dispatchEvent(new Event("change")) };
-  const words = h("input", { type: "search", ...redraw });
-  const topic = select(redraw, [["", "all"], "alarm", "audit", "config", "ha", "routing", "system"]);
-  const columns = { Time: (it) => time(it.at_unix_ms), Node: "node", Topic: "topic", Severity: (it) => badge(it.severity), By: "by" };
-  const list = view.live(() => {
-    const all = new Map([...past, ...live.events].map((it) => [`${it.sequence} ${it.node} ${it.at_unix_ms}`, it]));
-    const isWanted = (it) => (!topic.value || it.topic === topic.value) && `${it.by ?? ""} ${it.message}`.toLowerCase().includes(words.value.toLowerCase());
-    const newest = [...all.values()].filter(isWanted).sort((one, other) => other.sequence - one.sequence || other.node.localeCompare(one.node));
-    return table({ ...columns, Message: (it) => [it.change && `${it.change}: `, it.message] }, newest.slice(0, 200));
+  const topics = ["alarm", ...(may("config-read") ? ["audit", "config"] : []), "ha", "routing", "system"];
+  const topic = select({ oninput: () => list.refresh({ skip: 0 }) }, [["", "all"], ...topics]);
+  const columns = { Time: (it) => time(it.at_unix_ms), Node: (it) => it.node, Topic: (it) => it.topic, Severity: (it) => badge(it.severity), By: (it) => it.by, Message: (it) => [it.change && `${it.change}: `, it.message] };
+  const list = new PagedTable("Events", Object.entries(columns).map(([title, value]) => ({ title, value })), {
+    key: (it) => `${it.sequence} ${it.node} ${it.at_unix_ms}`,
+    async load({ search, skip, limit }) {
+      const reply = await get("/events", { search, topic: topic.value, offset: skip, limit });
+      return { rows: reply.events.reverse(), total: reply.matched };
+    },
   });
-  return card("Events", h("div.row", field("Containing", words), field("Topic", topic)), list);
+  let [newest] = live.events;
+  const timer = setInterval(() => newest === ([newest] = live.events)[0] || list.refresh(), 500);
+  view.signal.addEventListener("abort", () => clearInterval(timer));
+  view.on("tick", () => list.refresh());
+  await list.refresh();
+  return panel("Events", [], h("div.row.bottom", list.filter, field("Topic", topic)), list.element);
 }

@@ -1,12 +1,14 @@
 // The film of each takeover, and the buttons that cause one.
 
-import { get, live, nodes, post } from "../api.js";
+import { get, live, may, nodes, post } from "../api.js";
 import { badge, button, card, closer, dialog, facts, field, form, h, millis, number, select, table, tell, time } from "../dom.js";
+
+const loss = (it) => (it.loss_percent == null ? "too little traffic" : `${it.loss_percent} %`);
 
 export function failovers(view) {
   const past = view.asked(async () => {
     const { changes, drills } = await get("/ha/history");
-    const columns = { Time: (it) => time(it.at_unix_ms), Tried: "name", Kind: "kind", By: "by", "Takeover time": (it) => millis(it.taken_after_us) };
+    const columns = { Time: (it) => time(it.at_unix_ms), Tried: "name", Kind: "kind", By: "by", "Takeover time": (it) => millis(it.taken_after_us), "Drop in packet rate": loss };
     return [
       card("Drills", table({ ...columns, Outcome: (it) => [badge(it.outcome), ` ${it.finding}`] }, drills, "None recorded.")),
       h("div.grid", changes.filter((it) => it.takeover).map(film)),
@@ -58,14 +60,16 @@ function target() {
 const checks = (reply) => reply.checks.map((it) => h("p.warn", `${it.name}: ${it.found}`));
 
 export function drill(done = () => {}) {
-  return button("Drill…", () => {
+  return may("provisioning") && button("Drill…", () => {
     const note = h("p", "The peer becomes active for a few seconds, then switches back. Packet loss aborts the drill.");
     const run = async ({ kind, ...where }) => {
-      note.replaceChildren("Drill in progress (up to 30 seconds)…");
+      note.replaceChildren("The drill is in progress. It cannot be stopped, and ends within 30 seconds.");
+      box.querySelector("form").remove();
       const reply = await order("/ha/drill", { ...where, plays_dead: kind === "node", loses_link: kind === "link" }).finally(() => box.close());
       const found = [
         ["Takeover time", `${millis(reply.taken_after_us)} by node ${reply.to}`],
         ["Switchback time", millis(reply.returned_after_us)],
+        ["Drop in packet rate", loss(reply)],
         ["Sessions", `${number(reply.sessions_before)} before, ${number(reply.sessions_after)} after`],
       ];
       tell("Drill complete", facts(found), checks(reply));
@@ -89,7 +93,7 @@ function pageMoved(node, signal) {
 }
 
 function switchover(done) {
-  return button("Switch over…", () => {
+  return may("provisioning") && button("Switch over…", () => {
     const run = async (where) => {
       const moved = pageMoved(where.node, AbortSignal.timeout(35_000));
       const unanswered = (error) => new Promise((_, reject) => setTimeout(reject, error.status ? 0 : 10_000, error));

@@ -1,10 +1,9 @@
 // @ts-check
 // The matrix of which network may open connections to which.
 
-import { get } from "../api.js";
-import { loadContext } from "../config/context.js";
+import { get, may } from "../api.js";
+import { objectForm } from "../config/objects.js";
 import { button, closer, dialog, h, notice, panel } from "../dom.js";
-import { ruleForm } from "../tasks/rule.js";
 
 /** @import { Data } from "../config/tree.js" */
 /** @import { View } from "../navigation.js" */
@@ -21,17 +20,17 @@ const nameOf = ({ name }) => name.replace(/^<|>$/g, "");
 
 /** @type {(view: View, from: Data, to: Data, cell: Data) => void} */
 function explain(view, from, to, { access, allowed, denied }) {
-  const add = async () => {
-    const context = await loadContext(view);
+  const add = () => {
     box.close();
-    ruleForm(context, undefined, { "ingress-interface": from.name, ...(to.kind === "router" ? { destination: "router" } : { "egress-interface": to.name }) });
+    return objectForm(view, "rule", undefined, { "ingress-interface": from.name, ...(to.kind === "router" ? { destination: "router" } : { "egress-interface": to.name }) });
   };
-  const tools = h("div.row", from.kind !== "peers" && to.kind !== "peers" && button("Add rule…", add, ".primary"), closer());
+  const tools = h("div.row", may("config-write") && from.kind !== "peers" && to.kind !== "peers" && button("Add rule…", add, ".primary"), closer());
   const box = dialog(`From ${nameOf(from)} to ${nameOf(to)}`, h("p", ACCESS[access].meaning), notice("gain", "Allowed, for example", allowed), notice("lose", "Denied, for example", denied), tools);
 }
 
 /** @param {View} view */
 export async function reach(view) {
+  view.followCommits();
   /** @type {{networks: Data[], cells: Data[], notes: string[]}} */
   const { networks, cells, notes } = await get("/firewall/reachability");
   const byPair = new Map(cells.map((it) => [`${it.source} ${it.destination}`, it]));

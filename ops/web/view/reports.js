@@ -1,8 +1,8 @@
 // Graphs of session processing, ready made; and custom reports, which are kept in the configuration and so on both nodes.
 
-import { ARRIVALS, CPU, get, nodes } from "../api.js";
+import { ARRIVALS, CPU, get, may, nodes } from "../api.js";
 import { chart } from "../chart.js";
-import { commit } from "../commit.js";
+import { commitEdits } from "../commit.js";
 import { button, card, field, form, h, select, table } from "../dom.js";
 import { named, quote } from "../words.js";
 
@@ -28,26 +28,31 @@ function graphs(view, title, all, tool = () => []) {
 export const processing = (view) => graphs(view, "Session processing", GRAPHS);
 
 export async function reports(view) {
+  view.followCommits();
   const catalog = await get("/catalog");
-  // Edits name what they change, so any revision is a good base for them.
-  const edit = async (edits, done = view.again) => commit((await get("/config")).revision, { edits }, done);
+  const edit = (edits, done = view.again) => commitEdits(edits, done);
   const report = catalog.reports.find((it) => it.name === view.argument);
   if (report) return one(view, report, catalog.metrics, edit);
   const create = ({ title, like }) => {
-    const name = named(title);
+    const name = unused(title, catalog.reports);
     const edits = [`authority report ${name}`, ...(like ? GRAPHS : []).flatMap((graph) => lines(name, graph))];
     return edit(edits, () => (location.hash = `reports/${name}`));
   };
   const columns = {
     Name: (it) => h("a", { href: `#reports/${it.name}` }, it.name.replaceAll("_", " ")),
     Graphs: (it) => it.graphs.length,
-    "": (it) => button("Delete…", () => edit([`delete authority report ${it.name}`]), ".small"),
+    "": (it) => may("config-write") && button("Delete…", () => edit([`delete authority report ${it.name}`]), ".small"),
   };
   const like = select({ name: "like" }, [["", "New empty report"], ["processing", "Session processing"]]);
   return [
     card("Custom reports", table(columns, catalog.reports, "No custom reports.")),
-    card("New", form(create, field("Name", h("input", { name: "title", required: true, size: 40 })), field("From", like), h("button.primary", "Create…"))),
+    may("config-write") && card("New", form(create, field("Name", h("input", { name: "title", required: true, size: 40 })), field("From", like), h("button.primary", "Create…"))),
   ];
+}
+
+function unused(title, all) {
+  if (all.some((it) => it.name === named(title))) throw new Error(`"${title}" exists already: choose another title, or remove that one first.`);
+  return named(title);
 }
 
 function lines(report, { name, metric, node_name, series }) {
@@ -56,8 +61,8 @@ function lines(report, { name, metric, node_name, series }) {
 }
 
 function one(view, report, metrics, edit) {
-  const remove = (graph) => [button("Remove…", () => edit([`delete authority report ${report.name} graph ${graph.name}`]), ".small")];
-  const add = (graph) => edit(lines(report.name, { ...graph, name: named(graph.name) }));
+  const remove = (graph) => [may("config-write") && button("Remove…", () => edit([`delete authority report ${report.name} graph ${graph.name}`]), ".small")];
+  const add = (graph) => edit(lines(report.name, { ...graph, name: unused(graph.name, report.graphs) }));
   const known = h("datalist", { id: "series" });
   const suggest = async () => {
     const { stats } = await get("/stats", { words: metric.value });
@@ -70,5 +75,5 @@ function one(view, report, metrics, edit) {
     field("Node", select({ name: "node_name" }, [["", "all nodes"], ...nodes().map((it) => it.node)])),
     field("Process, thread or other series", h("input", { name: "series", list: "series", placeholder: "all, or SessionProc-*", onfocus: () => suggest().catch(() => known.replaceChildren()) })),
   ];
-  return [...graphs(view, report.name.replaceAll("_", " "), report.graphs, remove), card("Add a graph", form(add, fields, known, h("button.primary", "Add…")))];
+  return [...graphs(view, report.name.replaceAll("_", " "), report.graphs, remove), may("config-write") && card("Add a graph", form(add, fields, known, h("button.primary", "Add…")))];
 }

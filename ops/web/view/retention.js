@@ -1,7 +1,7 @@
 // How finely and for how long metrics are kept, and the profiles that say which are kept for longer.
 
-import { get, routerName } from "../api.js";
-import { commit } from "../commit.js";
+import { get, may, routerName } from "../api.js";
+import { commitEdits } from "../commit.js";
 import { button, card, field, form, h, number, select, table } from "../dom.js";
 import { metricPicker } from "../metric-picker.js";
 import { named, quote } from "../words.js";
@@ -14,10 +14,9 @@ function span(ms) {
 }
 
 export async function retention(view) {
-  // The revision first: if the rest is newer, a commit is refused rather than undoing anything.
-  const revision = (await get("/ha")).config_revision;
+  view.followCommits();
   const [kept, { metrics }] = await Promise.all([get("/stats/retention"), get("/catalog")]);
-  const edit = (edits) => commit(revision, { edits }, view.again);
+  const edit = (edits) => commitEdits(edits, view.again);
   const here = `authority router ${routerName()} system metrics`;
   return [tiers(kept, here, edit), profiles(kept, metrics, here, edit)];
 }
@@ -30,10 +29,10 @@ function tiers(kept, here, edit) {
     const values = { enabled: `${interval_ms != null}`, interval: interval_ms ? span(interval_ms) : "", duration: duration_ms ? span(duration_ms) : "" };
     return { tier, ...values, series: sum("series"), bytes: sum("disk_bytes") };
   });
-  const input = (leaf) => (it) => h("input", { name: `${it.tier} ${leaf}`, "aria-label": `${it.tier} ${leaf}`, value: it[leaf], pattern: "\\d+[smhd]" });
+  const input = (leaf) => (it) => h("input", { name: `${it.tier} ${leaf}`, "aria-label": `${it.tier} ${leaf}`, value: it[leaf], disabled: !may("config-write"), pattern: "\\d+[smhd]" });
   const columns = {
     Tier: "tier",
-    Enabled: (it) => h("input", { type: "checkbox", name: `${it.tier} enabled`, "aria-label": `${it.tier} enabled`, value: "true", checked: it.enabled === "true" }),
+    Enabled: (it) => h("input", { type: "checkbox", name: `${it.tier} enabled`, "aria-label": `${it.tier} enabled`, value: "true", disabled: !may("config-write"), checked: it.enabled === "true" }),
     Interval: input("interval"),
     Duration: input("duration"),
     "Series of both nodes": (it) => number(it.series),
@@ -45,7 +44,7 @@ function tiers(kept, here, edit) {
     if (!edits.length) throw new Error("No changes.");
     return edit(edits.map(([path, value]) => `${here} retention ${path} ${value}`));
   };
-  return card("Retention", h("p.faint", "Every metric is in the short tier; profiles put it into the others."), form(save, table(columns, now), h("button.primary", "Save…")));
+  return card("Retention", h("p.faint", "Every metric is in the short tier; profiles put it into the others."), form(save, table(columns, now), may("config-write") && h("button.primary", "Save…")));
 }
 
 function profiles(kept, metrics, here, edit) {
@@ -69,7 +68,7 @@ function profiles(kept, metrics, here, edit) {
   ];
   return card(
     "Metrics profiles",
-    table({ ...columns, "": (it) => button("Remove…", () => remove(it), ".small") }, kept.kept, "This router uses no profiles."),
-    form(add, fields, h("button.primary", "Add…")),
+    table({ ...columns, "": (it) => may("config-write") && button("Remove…", () => remove(it), ".small") }, kept.kept, "This router uses no profiles."),
+    may("config-write") && form(add, fields, h("button.primary", "Add…")),
   );
 }

@@ -1,25 +1,20 @@
 // @ts-check
 // The overview's shortcuts, and its cards for uplinks, busiest hosts, tunnels and peers.
 
-import { activeNode, get } from "../api.js";
-import { loadContext } from "../config/context.js";
+import { activeNode, get, may } from "../api.js";
+import { objectForm } from "../config/objects.js";
 import { tunnelStatus } from "../config/vpn.js";
 import { badge, button, h, millis, number, panel, scaled, table } from "../dom.js";
-import { addDnsName } from "../tasks/dns.js";
-import { addPortForward } from "../tasks/forward.js";
-import { addNetwork } from "../tasks/network.js";
-import { ruleForm } from "../tasks/rule.js";
-import { addVpnUser } from "../tasks/vpn-user.js";
 
 /** @import { Data } from "../config/tree.js" */
 /** @import { View } from "../navigation.js" */
 /** @typedef {Record<string, string | ((row: Data) => unknown)>} Columns */
 
 const [MAX_HOSTS, MAX_PATHS] = [5, 8];
-const FORMS = { network: addNetwork, rule: ruleForm, "port forward": addPortForward, "DNS name": addDnsName, "VPN user": addVpnUser };
+const NOUNS = { network: "network", rule: "rule", "port-forward": "port forward", "dns-name": "DNS name", "vpn-user": "VPN user" };
 
 /** @param {View} view */
-export const shortcuts = (view) => h("div.row.shortcuts", Object.entries(FORMS).map(([noun, open]) => button(`Add ${noun}…`, async () => open(await loadContext(view)))));
+export const shortcuts = (view) => may("config-write") && h("div.row.shortcuts", Object.entries(NOUNS).map(([kind, noun]) => button(`Add ${noun}…`, () => objectForm(view, kind))));
 
 /** @param {string} href @param {string} text */
 const link = (href, text) => h("a", { href }, text);

@@ -1,7 +1,7 @@
 // @ts-check
 // Tools and counters that explain what one node does with traffic.
 
-import { get, nodes, post } from "../api.js";
+import { account, activeNode, get, may, nodes, post } from "../api.js";
 import { button, card, download, field, h, number, select, table, time } from "../dom.js";
 import { captureCard } from "../troubleshoot/capture.js";
 import { pingCard } from "../troubleshoot/ping.js";
@@ -46,55 +46,45 @@ async function serviceHits(node) {
   return limited("Service hits", { Service: "name", "Sessions allowed": "allowed", "Packets denied": "denied", Rules: (it) => it.rules.map(hits) }, services, total);
 }
 
-/** @param {string} node */
+/** @param {() => string} node */
 function faultsCard(node) {
   const run = async () => {
-    const { faults, notes } = await get("/faults", { node });
+    const { faults, notes } = await get("/faults", { node: node() });
     return [table({ Fault: "found", "Next step": "next_step" }, faults, "No fault found."), notes.map((/** @type {string} */ it) => h("p.faint", it))];
   };
   return toolCard("Find common faults", run, h("button.primary", "Check"), h("p.faint", "Tests gateways, port forwards, VLAN tags and services."));
 }
 
-/** @param {() => Promise<unknown>} draw Stops polling after a refusal, because each one is audited. */
-function whilePermitted(draw) {
-  let isPermitted = true;
-  return async () => isPermitted && draw().catch((error) => {
-    if (error.status !== 403) throw error;
-    isPermitted = false;
-  });
-}
-
-/** @param {{argument?: string, signal: AbortSignal, asked: (draw: () => Promise<unknown>) => HTMLElement & {refresh: () => void}}} view */
+/** @param {import("../navigation.js").View} view Its argument names a node. Without one, the tools follow the active node. */
 export function troubleshoot(view) {
-  const answering = nodes().filter((it) => it.answers);
-  const chosen = answering.find((it) => it.node === view.argument) ?? answering.find((it) => it.role === "active") ?? answering[0];
-  if (!chosen) throw new Error("No node answers.");
-  const { node } = chosen;
+  /** @returns {string} */
+  const node = () => view.argument || (activeNode() ?? nodes().find((it) => it.answers)?.node);
   /** @type {import("../troubleshoot/tool.js").Post} */
-  const call = (path, body) => post(`${path}?${new URLSearchParams({ node })}`, body);
+  const call = (path, body, to = node()) => post(`${path}?${new URLSearchParams({ node: to })}`, body);
   /** @type {HTMLSelectElement} */
-  const selector = select({ onchange: () => (location.hash = `troubleshoot/${selector.value}`) }, answering.map((it) => [it.node, `${it.node} (${it.role})`]));
-  selector.value = node;
+  const selector = select({ onchange: () => (location.hash = `troubleshoot/${selector.value}`) }, [["", "the active one"], ...nodes().map((it) => it.node)]);
+  selector.value = view.argument ?? "";
+  const title = view.live(() => `Troubleshoot node ${node()} (${nodes().find((it) => it.node === node())?.role ?? "silent"})`, h("h1"));
   const bundle = async () => {
     const { file_name, data } = await call("/system/support-bundle", {});
     download(file_name, new Blob([decode(data)]));
   };
   let address = "";
-  const hosts = view.asked(() => hostTables(node, address));
+  const hosts = view.asked(() => hostTables(node(), address));
   const onchange = () => {
     address = filter.value.trim().toLowerCase();
     hosts.refresh();
   };
   const filter = h("input", { type: "search", onchange });
   return [
-    h("div.row.spread", h("h1", "Troubleshoot"), h("span.row.bottom", field("Node", selector), button("Download support bundle", bundle))),
-    faultsCard(node),
-    traceCard(call),
-    pingCard(call),
-    captureCard(call, view.signal),
+    h("div.row.spread", title, h("span.row.bottom", field("Node", selector), may("config-read") && button("Download support bundle", bundle))),
+    may("config-read") && faultsCard(node),
+    may("config-read") && traceCard(call),
+    may("provisioning") && pingCard(call),
+    account.is_administrator && captureCard(call, view.signal),
     h("div", field("Filter drops, neighbours and leases by address", filter)),
     hosts,
-    view.asked(() => dropCounts(node)),
-    view.asked(whilePermitted(() => serviceHits(node))),
+    view.asked(() => dropCounts(node())),
+    may("config-read") && view.asked(() => serviceHits(node())),
   ];
 }

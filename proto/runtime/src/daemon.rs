@@ -108,8 +108,13 @@ impl Supervisor {
         namespace: &Namespace,
         prepare: impl FnOnce() -> io::Result<Command> + Send + 'static,
     ) {
-        let spawned = namespace.run(|| spawn_with_pipe(prepare()?)).await;
-        self.handle_spawn_result(spawned);
+        let spawn = || spawn_with_pipe(prepare()?.stdin(Stdio::null()));
+        self.handle_spawn_result(namespace.run(spawn).await);
+    }
+
+    /// Starts the command that `prepare` returns in the namespaces of this thread, with the standard input that it has.
+    pub fn start_in_own_namespaces(&mut self, prepare: impl FnOnce() -> io::Result<Command>) {
+        self.handle_spawn_result(prepare().and_then(|mut it| spawn_with_pipe(&mut it)));
     }
 
     fn handle_spawn_result(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
@@ -201,12 +206,9 @@ impl Supervisor {
 }
 
 /// Spawns `command`, and returns the process and one pipe for its standard output and standard error.
-fn spawn_with_pipe(mut command: Command) -> io::Result<(Child, pipe::Receiver)> {
+fn spawn_with_pipe(command: &mut Command) -> io::Result<(Child, pipe::Receiver)> {
     let (output, input) = io::pipe()?;
-    command
-        .stdin(Stdio::null())
-        .stderr(input.try_clone()?)
-        .stdout(input);
+    command.stderr(input.try_clone()?).stdout(input);
     let child = command.kill_on_drop(true).spawn()?;
     Ok((child, pipe::Receiver::from_owned_fd(output.into())?))
 }

@@ -9,11 +9,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use integration::api::API_PORT;
 use lab::host::Host;
 use lab::topology::pair_witness::WITNESS_ADDRESS;
-use ops::web::{CompletedRestCall, WebBackend, WebServerHandle, WebSettings};
+use ops::web::{
+    CompletedRestCall, Login, LoginError, LoginRequest, OpenIdStart, WebBackend, WebServerHandle,
+    WebSettings,
+};
 use ops::{ApiError, BackendSlot, ReplyFuture};
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use runtime::{Clock, Subsystem};
@@ -43,7 +47,11 @@ impl SimulatedClockApiServer {
             let (_inside, mut subsystem) = (runtime.enter(), Subsystem::default());
             let (slot, home) = (
                 BackendSlot::empty(String::new),
-                (Clock::start(), directory.to_owned()),
+                (
+                    Clock::start(),
+                    directory.to_owned(),
+                    super::tandem_binary_path().into(),
+                ),
             );
             WebServerHandle::default().start(pending_steps.clone(), slot, home, &mut subsystem)?;
             Ok(subsystem)
@@ -72,6 +80,7 @@ impl WebBackend for PendingClockSteps {
             extra_listen_addresses: Vec::new(),
             max_requests_per_second: 1,
             prometheus_enabled: false,
+            offers_openid: false,
             certificates: ops::web::CertificateSettings::default(),
         })
     }
@@ -92,12 +101,12 @@ impl WebBackend for PendingClockSteps {
         })
     }
 
-    fn login(&self, _: String, _: String, _: IpAddr) -> ReplyFuture<'_, String> {
-        Box::pin(async {
-            Err(ApiError::NotRunning {
-                subsystem: "router",
-            })
-        })
+    fn login(&self, _: LoginRequest, _: IpAddr) -> BoxFuture<'_, Result<Login, LoginError>> {
+        Box::pin(async { Err(LoginError::Refused("there are no users".to_owned())) })
+    }
+
+    fn start_openid_login(&self, _: String) -> BoxFuture<'_, Result<OpenIdStart, LoginError>> {
+        Box::pin(async { Err(LoginError::Refused("there is no provider".to_owned())) })
     }
 
     fn logout(&self, _: AuthenticatedClient, _: IpAddr) -> ReplyFuture<'_, ()> {

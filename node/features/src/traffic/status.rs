@@ -1,5 +1,6 @@
 //! `show clients`: joins reservations, leases, neighbours and the traffic through both nodes.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -47,18 +48,59 @@ impl Handler<ShowClientsRequest> for Traffic {
         let mut hosts = group_by_host(addresses);
         hosts.retain(|it| interfaces.contains_key(&it.interface) && it.matches(&search));
         hosts.sort_by_key(|it| (it.facts.traffic.busiest_first(), it.address));
+        sort_hosts(&mut hosts, request.sort(), &interfaces)?;
+        if request.is_reversed {
+            hosts.reverse();
+        }
         let limit = match request.limit {
             0 => MAX_CLIENTS_PER_REPLY,
             limit => MAX_CLIENTS_PER_REPLY.min(limit as usize),
         };
         let row = |host: &Host| Some(host.row(interfaces.get(&host.interface)?));
         Ok(ClientsReply {
-            clients: hosts.iter().take(limit).filter_map(row).collect(),
+            clients: hosts
+                .iter()
+                .skip(request.skip as usize)
+                .take(limit)
+                .filter_map(row)
+                .collect(),
             total: hosts.len() as u64,
             notes,
             ..ClientsReply::default()
         })
     }
+}
+
+/// Sorts `hosts`, which have the busiest first.
+fn sort_hosts(
+    hosts: &mut [Host],
+    order: &str,
+    interfaces: &BTreeMap<Giid, &NetworkInterface>,
+) -> Result<(), ApiError> {
+    match order {
+        "" | "traffic" => {}
+        "name" => hosts.sort_by_cached_key(|it| {
+            (
+                it.facts.name.is_none(),
+                it.facts.name.as_deref().map(str::to_lowercase),
+                it.address,
+            )
+        }),
+        "address" => hosts.sort_by_key(|it| it.address),
+        "network" => {
+            hosts.sort_by_key(|it| (interfaces.get(&it.interface).map(|it| &it.name), it.address));
+        }
+        "total" => hosts.sort_by_key(|it| {
+            Reverse(it.facts.traffic.download_bytes + it.facts.traffic.upload_bytes)
+        }),
+        "sessions" => hosts.sort_by_key(|it| Reverse(it.facts.traffic.sessions)),
+        _ => {
+            return Err(ApiError::invalid(
+                "sort must be name, address, network, traffic, total or sessions",
+            ));
+        }
+    }
+    Ok(())
 }
 
 #[derive(Clone, Default)]

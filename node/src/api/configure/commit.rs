@@ -42,6 +42,36 @@ pub(crate) async fn commit_config(
     commit: CommitParams,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
+    let reply = validate_and_replicate(ctx, commit, author).await?;
+    let changed = reply.outcome == "committed" || reply.outcome == "valid" && !reply.is_redundant;
+    Ok(CommitConfigReply { changed, ..reply })
+}
+
+/// The newest revision that the leader knows. This node has received it, unless it lags.
+pub(crate) async fn newest_revision(ctx: &Api) -> Result<Revision, ApiError> {
+    // A command with an impossible base changes nothing.
+    let query = ControlCommand::SetConfig {
+        base: Revision(u64::MAX),
+        text: String::new(),
+        author: String::new(),
+        at_unix_ms: 0,
+    };
+    quorum_error(&ctx.view).map_or(Ok(()), |reason| Err(ApiError::Refused { reason }))?;
+    match ctx.view.cluster.control.propose(query).await {
+        Ok(ControlOutcome::ConfigStale { current, .. }) => {
+            await_revision(&ctx.view, current).await;
+            Ok(current)
+        }
+        Ok(other) => Err(ApiError::refused(other)),
+        Err(error) => Err(refused(&format!("{error}; nothing was changed"))),
+    }
+}
+
+async fn validate_and_replicate(
+    ctx: &Api,
+    commit: CommitParams,
+    author: String,
+) -> Result<CommitConfigReply, ApiError> {
     let (started, validation) = (ctx.view.clock.now(), config_validation_span());
     if let Some(base) = commit.base_revision {
         // The client may just have read the base revision from the peer.

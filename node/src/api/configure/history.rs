@@ -1,9 +1,7 @@
 //! Lists and compares configuration revisions.
 
-use std::sync::Arc;
-
+use config::Candidate;
 use config::edit::{Change, diff};
-use config::{Candidate, Valid};
 use context::format::refused;
 use ops::ApiError;
 use proto::ops::{CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion};
@@ -11,7 +9,6 @@ use raft_state::ConfirmationState::{Confirmed, Expired, Pending};
 use raft_state::{CommitAnnotation, ConfigRecord, ControlState};
 use types::Revision;
 
-use crate::configuration::cache::ConfigCache;
 use crate::status::NodeView;
 
 pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
@@ -81,18 +78,6 @@ pub(crate) fn history_record(
             committed.revision().0
         ))
     })
-}
-
-/// The validated configuration of `revision`. `None` if it has left the history, or is not valid for this build.
-pub(crate) fn validated_revision(
-    committed: &ControlState,
-    revision: Revision,
-    cache: &ConfigCache,
-) -> Option<Arc<Valid>> {
-    let text = &committed.history().get(revision)?.text;
-    // An old revision must not displace the running one from the cache.
-    let cached = cache.get(text).map(|it| Arc::clone(&it.config));
-    cached.or_else(|| config::check(text).ok().map(Arc::new))
 }
 
 pub(crate) fn parse_config_record(record: &ConfigRecord) -> Result<Candidate, ApiError> {

@@ -18,7 +18,7 @@ use types::Revision;
 
 use super::history::{history_record, parse_config_record};
 use super::proposal::{apply_edits, config_change_rows, conflict_rows, credential_change_rows};
-use super::queue::QUERIES;
+use super::queue::{QUERIES, QUICK_QUERIES};
 use crate::status::NodeView;
 
 /// A preview before its review.
@@ -33,7 +33,12 @@ pub(crate) async fn preview_config(
     ctx: &NodeView,
     request: PreviewConfigRequest,
 ) -> Result<PreviewConfigReply, ApiError> {
-    let turn = QUERIES.take_turn().await;
+    let queue = if request.skip_checks {
+        &QUICK_QUERIES
+    } else {
+        &QUERIES
+    };
+    let turn = queue.take_turn().await;
     let state = ctx.cluster.control.state();
     let (view, known) = (ctx.clone(), Arc::clone(&state));
     let checked = turn.run(move || check_candidate(&view, &known, request));
@@ -72,6 +77,9 @@ fn check_candidate(
     if !request.edits.is_empty() {
         reply.text = apply_edits(parse_candidate(&reply.text)?, &request.edits)?;
     }
+    if let Some((from, to)) = request.undo_from.zip(request.undo_to) {
+        undo(&mut reply, &from, &to)?;
+    }
     if request.rebase && base != revision {
         let newest_record = history_record(state, revision)?;
         let (ours, newest) = (parse_candidate(&reply.text)?, parse_masked(newest_record)?);
@@ -100,6 +108,36 @@ fn check_candidate(
         reply.changes = config_change_rows(&changes);
         reply.json = Some(config::json::config_to_json(&candidate).to_string());
     }
+    if request.skip_checks {
+        return Ok(CheckedCandidate {
+            reply,
+            problems: Vec::new().into(),
+            valid_text: None,
+        });
+    }
+    Ok(validate_candidate(ctx, reply, credentials))
+}
+
+/// Takes the change from `to` to `from` out of the text of `reply`.
+fn undo(reply: &mut PreviewConfigReply, from: &str, to: &str) -> Result<(), ApiError> {
+    let merged = merge(
+        &parse_candidate(from)?,
+        &parse_candidate(&reply.text)?,
+        &parse_candidate(to)?,
+        MergeSide::Ours,
+    );
+    (reply.text, reply.conflicts) = (
+        config::render(&merged.candidate),
+        conflict_rows(merged.conflicts),
+    );
+    Ok(())
+}
+
+fn validate_candidate(
+    ctx: &NodeView,
+    mut reply: PreviewConfigReply,
+    credentials: Vec<String>,
+) -> CheckedCandidate {
     let text = replace_masks_with_dummy_secrets(&reply.text);
     let (valid, mut problems) = config::parse_and_validate_with_counts(&text);
     if let Some(valid) = &valid {
@@ -107,11 +145,11 @@ fn check_candidate(
         problems = problems.with_problems(lease_conflicts(valid, &ctx.identity.router, leases));
         reply.access = credentials;
     }
-    Ok(CheckedCandidate {
+    CheckedCandidate {
         reply,
         problems,
         valid_text: valid.map(|_| text),
-    })
+    }
 }
 
 /// The configuration of `record` as clients see it: without its secrets, including those in comments.
@@ -123,7 +161,7 @@ fn parse_masked(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     })
 }
 
-fn parse_candidate(text: &str) -> Result<Candidate, ApiError> {
+pub(crate) fn parse_candidate(text: &str) -> Result<Candidate, ApiError> {
     config::parse(text)
         .map_err(|_| refused("the candidate's text has syntax errors: correct them first"))
 }

@@ -275,7 +275,7 @@ pub(super) fn conflict_rows(conflicts: Vec<Conflict>) -> Vec<ConfigConflict> {
     rows.collect()
 }
 
-fn parsed_revision(
+pub(crate) fn parsed_revision(
     known: &ControlState,
     revision: Revision,
     cache: &ConfigCache,

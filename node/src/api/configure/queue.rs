@@ -10,6 +10,10 @@ use tokio::sync::{Mutex, MutexGuard};
 /// Commits have a queue of their own, so that no reader can delay them.
 pub(crate) static COMMITS: Queue = Queue(Mutex::const_new(()));
 pub(crate) static QUERIES: Queue = Queue(Mutex::const_new(()));
+/// Lists and edits must not wait for a review.
+pub(crate) static QUICK_QUERIES: Queue = Queue(Mutex::const_new(()));
+/// Each change of an object starts from the revision that the one before has made.
+pub(crate) static OBJECT_COMMITS: Queue = Queue(Mutex::const_new(()));
 
 pub(crate) struct Queue(Mutex<()>);
 

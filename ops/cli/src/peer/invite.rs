@@ -14,6 +14,7 @@ use super::prefixes::{default_ranges, is_private, is_within, outermost, overlaps
 use super::service::{
     SERVICE_PATH, ServiceScope, admit, delete_unused_tenants, precedence_notes,
     route_service_to_peer, set_adjacencies, set_service_addresses, share_networks,
+    with_firewall_rule,
 };
 use super::site::{Site, SiteInterface, inner_uplink_notes};
 use super::{PeerChange, comma_list, sorted_set};
@@ -74,7 +75,7 @@ pub(super) fn invite_branch(site: &Site, args: &InvitePeerArgs) -> Result<PeerCh
     let token = invitation.to_token().map_err(Failure::command)?;
     Ok(PeerChange {
         peer: args.name.clone(),
-        candidate: std::mem::take(&mut editor.0),
+        candidate: with_firewall_rule(editor, site)?,
         token_and_branch_key: Some((token, invitation.branch.key.public_key())),
         notes,
         next_step: next_step(&invitation, args),
@@ -179,7 +180,13 @@ fn hub_tenants(site: &Site, given: &[Name]) -> Result<Vec<Name>, Failure> {
     let admitted = allowed_sources(site).filter(|it| it.prefix.is_none());
     let admitted = admitted.filter_map(|it| it.tenant.as_ref());
     let tenants = sorted_set(admitted.chain(given).cloned());
-    let usual = Name::from(SETUP_TENANT_NAME);
+    let lan = objects::Site::new(
+        site.candidate.clone(),
+        site.router.name.as_str(),
+        &objects::Facts::default(),
+    )
+    .lan_tenant();
+    let usual = Name::from(lan.as_deref().unwrap_or(SETUP_TENANT_NAME));
     let unknown = given.iter().find(|it| !known.contains(it));
     let why = match (unknown, known.as_slice()) {
         (_, []) => "no network-interface has a tenant: give the hub's LAN one".to_owned(),

@@ -11,7 +11,7 @@ use super::prefixes::{is_within, overlaps};
 use super::service::{
     SERVICE_PATH, ServiceScope, delete_marked_access_policies, delete_unused_tenants,
     precedence_notes, route_service_to_peer, set_adjacencies, set_service_addresses,
-    share_networks,
+    share_networks, with_firewall_rule,
 };
 use super::site::{Site, SiteInterface, inner_uplink_notes};
 use super::{PeerChange, comma_list, sorted_set};
@@ -56,7 +56,7 @@ pub(super) fn join_hub(
     }
     Ok(PeerChange {
         peer: hub.name.clone(),
-        candidate: std::mem::take(&mut editor.0),
+        candidate: with_firewall_rule(editor, site)?,
         token_and_branch_key: None,
         notes,
         next_step: format!(

@@ -12,7 +12,7 @@ use super::editor::Editor;
 use super::invite::{branch_sources, is_generated_hub_name};
 use super::service::{
     POLICY_PATH, SECURITY_PATH, SERVICE_PATH, SITES, delete_marked_access_policies,
-    delete_unused_tenants, route_path, set_adjacencies,
+    delete_unused_tenants, route_path, set_adjacencies, with_firewall_rule,
 };
 use super::site::Site;
 use super::{PeerChange, comma_list};
@@ -55,7 +55,7 @@ pub(super) fn remove_peer(site: &Site, name: &Name) -> Result<PeerChange, Failur
     delete_unused_tenants(editor)?;
     Ok(PeerChange {
         peer: name.clone(),
-        candidate: std::mem::take(&mut editor.0),
+        candidate: with_firewall_rule(editor, site)?,
         token_and_branch_key: None,
         notes,
         next_step: String::new(),

@@ -2,7 +2,11 @@
 
 use std::net::IpAddr;
 
-use config::schema::authority::{ACCESS_POLICY, SERVICE_ADDRESS, SERVICE_SECURITY_POLICY, TENANT};
+use config::Candidate;
+use config::schema::Kind;
+use config::schema::authority::{
+    ACCESS_POLICY, ALLOW_OR_DENY, SERVICE_ADDRESS, SERVICE_SECURITY_POLICY, TENANT,
+};
 use config::schema::interface::INTERFACE_SECURITY_POLICY;
 use config::schema::peer::ADJACENCY;
 use config::schema::service_route::SERVICE_NAME;
@@ -163,6 +167,39 @@ fn other_services(site: &Site) -> impl Iterator<Item = (&Service, IpNet)> {
 pub(super) fn admit(editor: &mut Editor, tenant: &Name, source: &str) -> Result<(), Failure> {
     editor.create_marked(&format!("tenant {tenant}"))?;
     editor.set(&format!("{SERVICE_PATH} access-policy {source}"))
+}
+
+/// Returns the edited configuration. If a rule would drop the service's traffic with all other, as on an imported site, it gets
+/// a rule that allows what the service does.
+pub(super) fn with_firewall_rule(editor: &mut Editor, site: &Site) -> Result<Candidate, Failure> {
+    let (addresses, mut tenants) = (editor.values(SERVICE_PATH, &SERVICE_ADDRESS)?, Vec::new());
+    for source in editor.entry_keys(SERVICE_PATH, &ACCESS_POLICY)?.concat() {
+        let is_allowed = editor.values(
+            &format!("{SERVICE_PATH} access-policy {source}"),
+            &ALLOW_OR_DENY,
+        )? != ["deny"];
+        let tenant = source.split('@').next().filter(|it| {
+            is_allowed && Kind::DottedName.check(it).is_ok() && it.parse::<IpAddr>().is_err()
+        });
+        tenants.extend(tenant.map(str::to_owned));
+    }
+    let (facts, tenants) = (objects::Facts::default(), super::sorted_set(tenants));
+    let mut edited = objects::Site::new(
+        std::mem::take(&mut editor.0),
+        site.router.name.as_str(),
+        &facts,
+    );
+    let passage = objects::Passage {
+        sources: &addresses,
+        destinations: &addresses,
+        tenants: &tenants,
+    };
+    objects::set_passage(
+        &mut edited,
+        "Traffic between the sites",
+        (!tenants.is_empty() && !addresses.is_empty()).then_some(&passage),
+    );
+    Ok(edited.config().clone())
 }
 
 /// Deletes the access-policies that `tandem peer join` has created, unless `is_wanted` accepts their source.

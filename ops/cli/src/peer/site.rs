@@ -234,7 +234,9 @@ impl Site {
 
 /// A note for each of the chosen `uplinks` that looks like an inner network.
 pub(super) fn inner_uplink_notes(uplinks: &[&SiteInterface]) -> Vec<String> {
-    let inner = uplinks.iter().filter(|it| !it.tenants.is_empty());
+    let inner = uplinks
+        .iter()
+        .filter(|it| !it.is_uplink && !it.tenants.is_empty());
     let note = |name| {
         format!(
             "Network-interface {name} has a tenant, which is unusual for an uplink: check --uplink."
@@ -269,10 +271,9 @@ fn describe_interface(
         Some(tenant) => vec![tenant.clone()],
         None => by_source.map(|it| it.name.clone()).collect(),
     };
+    let has_default_route = interface.is_leased_uplink() || !default_routes.is_empty();
     let leads_outside = interface.source_nat
         || interface.egress_nat_pool.is_some()
-        || interface.is_leased_uplink()
-        || !default_routes.is_empty()
         || interface.addresses.iter().any(|it| it.gateway.is_some());
     let addresses = interface.addresses.iter().map(|it| it.interface);
     let addresses = addresses
@@ -281,7 +282,7 @@ fn describe_interface(
     SiteInterface {
         name: interface.name.clone(),
         path,
-        is_uplink: leads_outside && tenants.is_empty(),
+        is_uplink: has_default_route || leads_outside && tenants.is_empty(),
         leases_ipv4: interface.leases_ipv4(),
         leases_ipv6: interface.ipv6_client.is_some(),
         tenants,

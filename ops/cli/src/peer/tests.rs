@@ -497,11 +497,7 @@ fn office_example_keeps_its_services_as_a_hub() {
     );
     hub.leases
         .push(("cable".into(), "198.51.100.50/24".parse().unwrap()));
-    hub.assert_refuses(
-        "invite north --prefix 198.19.1.0/24",
-        "these are: guest, servers, staff",
-    );
-    north.join(&mut hub, "north --prefix 198.19.1.0/24 --hub-tenant staff");
+    north.join(&mut hub, "north --prefix 198.19.1.0/24");
     for note in [
         "Service inside takes precedence for 192.0.2.0/24",
         "198.51.100.50 is assigned by the provider",
@@ -669,5 +665,28 @@ fn both_routers_list_the_networks_that_the_invitation_shares() {
         let mut routes = router.router().service_routes.into_iter();
         let shared = routes.find_map(|it| it.options.shared_networks);
         assert_eq!(shared, Some(vec![network.parse().unwrap()]));
+    }
+}
+
+#[test]
+fn imported_site_is_a_hub_or_a_branch_and_gets_its_rule_back_out() {
+    let imported = TestRouter::new(include_str!("../../../objects/tests/imported.conf"));
+    let (mut hub, mut branch) = (imported.clone(), imported);
+    TestRouter::branch(1).join(&mut hub, "north --prefix 10.1.0.0/24");
+    branch.join(&mut TestRouter::hub(), "south --prefix 192.0.2.0/24");
+    for (mut router, peer) in [(hub, "north"), (branch, HUB_NAME)] {
+        let rules = |it: &TestRouter| {
+            config::check(&it.text)
+                .unwrap()
+                .authority()
+                .firewall
+                .rules
+                .iter()
+                .map(|it| it.number)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(rules(&router), [10, 20, 999_999]);
+        router.run(&format!("remove {peer}")).unwrap();
+        assert_eq!(rules(&router), [10, 999_999]);
     }
 }

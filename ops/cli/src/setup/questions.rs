@@ -24,6 +24,9 @@ const HA_IPS_PROMPT: OptionPrompt = ("ha-addresses", "HA link addresses of nodes
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct SiteOptions {
+    /// The router's name. Give each site its own.
+    #[arg(long, value_name = "NAME", default_value = "pair", value_parser = parse_name)]
+    router: String,
     /// The Linux device of the LAN, on both nodes.
     #[arg(long, value_name = "DEVICE", value_parser = parse_device)]
     lan: Option<String>,
@@ -120,6 +123,7 @@ impl SiteOptions {
         // These questions come last and have defaults, so a script may end its input before them.
         let uplink = self.uplink.prompt_for_missing(&mut prompt, &wan_address)?;
         Ok(SiteSettings {
+            router: self.router,
             lan_device,
             lan_address,
             node_addresses,
@@ -142,6 +146,11 @@ fn default_node_ips(gateway: Ipv4Net) -> Option<String> {
     };
     let (a, b) = host(1).zip(host(2)).or(host(-2).zip(host(-1)))?;
     Some(format!("{a},{b}"))
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    Kind::Name.check(text).map_err(|fault| fault.next_step)?;
+    Ok(text.to_owned())
 }
 
 fn parse_device(text: &str) -> Result<String, String> {

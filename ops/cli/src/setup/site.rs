@@ -33,6 +33,7 @@ pub(super) struct UplinkSettings {
 }
 
 pub(super) struct SiteSettings {
+    pub(super) router: String,
     pub(super) lan_device: String,
     pub(super) lan_address: Ipv4Net,
     pub(super) node_addresses: IpPair,
@@ -48,13 +49,14 @@ pub(super) struct SiteSettings {
 impl SiteSettings {
     /// Generates the site's configuration text, and validates it.
     pub(super) fn configuration(&self) -> Result<String, Failure> {
+        let router = format!("router {}", self.router);
         let mut lines = [
             "name site",
             "tenant lan name lan",
             "service internet address 0.0.0.0/0",
             "service internet access-policy lan permission allow",
-            "router pair service-route internet service-name internet",
-            "router pair service-route internet next-hop a wan interface wan",
+            &format!("{router} service-route internet service-name internet"),
+            &format!("{router} service-route internet next-hop a wan interface wan"),
         ]
         .map(str::to_owned)
         .to_vec();
@@ -62,18 +64,30 @@ impl SiteSettings {
             lines.push("service internet address ::/0".to_owned());
         }
         for server in &self.dns {
-            lines.push(format!("router pair dns server {server}"));
+            lines.push(format!("{router} dns server {server}"));
         }
         let (lan, wan) = (self.lan_settings(), self.wan_settings());
-        lines.extend(device_lines("lan", &self.lan_device, self.vrid, &lan));
-        lines.extend(device_lines("wan", &self.wan_device, self.vrid + 1, &wan));
+        lines.extend(device_lines(
+            &router,
+            "lan",
+            &self.lan_device,
+            self.vrid,
+            &lan,
+        ));
+        lines.extend(device_lines(
+            &router,
+            "wan",
+            &self.wan_device,
+            self.vrid + 1,
+            &wan,
+        ));
         if let Some(mac) = &self.uplink.mac {
             lines.push(format!(
-                "router pair node a device-interface wan shared-phys-address {mac}"
+                "{router} node a device-interface wan shared-phys-address {mac}"
             ));
         }
-        lines.push("router pair node b mirror a".to_owned());
-        lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
+        lines.push(format!("{router} node b mirror a"));
+        lines.push(format!("{router} node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
         let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
         config::check(&text).map_err(|problems| {
             let errors = problems.into_iter().filter(config::Problem::is_error);
@@ -108,7 +122,10 @@ impl SiteSettings {
     }
 
     fn wan_settings(&self) -> Vec<String> {
-        let mut settings = vec!["source-nat true".to_owned()];
+        let mut settings = vec![
+            "source-nat true".to_owned(),
+            "translate-global-ipv6 false".to_owned(),
+        ];
         match &self.wan_address {
             WanAddress::Static(address, gateway) => {
                 let (ip, length) = (address.addr(), address.prefix_len());
@@ -134,9 +151,15 @@ impl SiteSettings {
     }
 }
 
-fn device_lines(name: &str, linux: &str, vrid: u8, settings: &[String]) -> Vec<String> {
+fn device_lines(
+    router: &str,
+    name: &str,
+    linux: &str,
+    vrid: u8,
+    settings: &[String],
+) -> Vec<String> {
     let mut lines = vec![
-        format!("router pair node a device-interface {name}"),
+        format!("{router} node a device-interface {name}"),
         format!("    interface-name {}", quote(linux)),
         "    vrrp enabled true".to_owned(),
         format!("    vrrp vrid {vrid}"),

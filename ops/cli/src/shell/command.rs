@@ -8,6 +8,7 @@ use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand
 use config::edit::{Path, PathError};
 
 use super::line::ShellLine;
+use super::objects::ObjectArgs;
 use super::parse::ParsedLine;
 use super::{LineError, LineResult, Shell, command_error, success_message};
 use crate::args::{ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions};
@@ -51,6 +52,14 @@ pub(super) enum ShellCommand {
     /// Add or remove a WireGuard user, with a commit of its own.
     #[command(subcommand)]
     Tunnel(crate::tunnel::TunnelCommand),
+    /// Add an object to the candidate: add port-forward web public-port 443 server 192.0.2.10.
+    Add(ObjectArgs),
+    /// Change fields of an object in the candidate: edit network guest vlan 31.
+    Edit(ObjectArgs),
+    /// Remove an object from the candidate, with all that exists only for it: remove network guest.
+    Remove(ObjectArgs),
+    /// List the objects of one kind, or the fields of one: list network, list network guest.
+    List(ObjectArgs),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(ConfigPathArgs),
@@ -253,6 +262,10 @@ impl Shell {
             }
             ShellCommand::Tunnel(command) => Ok(Box::pin(change_user(&command)).await?),
             ShellCommand::Peer(command) => Ok(Box::pin(change_peer(&command)).await?),
+            ShellCommand::Add(_) => self.change_object("add", &line.words).await,
+            ShellCommand::Edit(_) => self.change_object("edit", &line.words).await,
+            ShellCommand::Remove(_) => self.change_object("delete", &line.words).await,
+            ShellCommand::List(_) => self.list_objects(&line.words, line.wants_json()).await,
             ShellCommand::Config(_) => self.enter_or_set(Path::default(), &line.words, 1).await,
             ShellCommand::Delete(_) => self.delete(&line.words).await,
             ShellCommand::Clone(_) => self.clone_entry(&line.words).await,

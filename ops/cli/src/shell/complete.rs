@@ -6,7 +6,7 @@ use clap::CommandFactory as _;
 use config::Candidate;
 use config::edit::{Path, PathEnd, ResolvedPath};
 use config::schema::{ConditionValueKind, Kind, Leaf};
-use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
+use proto::ops::{ListObjectsRequest, ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
 use types::stat::{Metric, MetricFamily};
 
 use super::Shell;
@@ -112,6 +112,14 @@ impl CompletionContext {
                 return self
                     .set_completions(&operand_from, words, operand_first)
                     .await;
+            }
+            ["add" | "edit" | "remove" | "list", rest @ ..] => {
+                let names = if let [kind] = rest {
+                    fetch_or_default(self.object_names(kind)).await
+                } else {
+                    Vec::new()
+                };
+                return super::objects::completions(words, &names);
             }
             ["config" | "configure", ..] => Some((&top, 1)),
             ["delete" | "clone" | "move" | "override-generated", ..] => {
@@ -280,6 +288,24 @@ impl CompletionContext {
                     .await
             }
         }
+    }
+
+    async fn object_names(&self, kind: &str) -> Result<Vec<String>, Failure> {
+        let request = ListObjectsRequest {
+            kind: kind.to_owned(),
+            limit: Some(1_000),
+            text: self.candidate.as_ref().map(config::render),
+            ..ListObjectsRequest::default()
+        };
+        Ok(self
+            .client()
+            .await?
+            .call(request)
+            .await?
+            .objects
+            .into_iter()
+            .map(|it| it.name)
+            .collect())
     }
 
     async fn node_names(&self) -> Result<Vec<String>, Failure> {

@@ -27,7 +27,7 @@ const CANDIDATE_LABEL_IN_MESSAGES: &str = "the candidate";
 /// The candidate configuration and the revision it is based on.
 #[derive(Clone, Debug)]
 pub(super) struct ConfigDraft {
-    base: u64,
+    pub(super) base: u64,
     original: Candidate,
     pub(super) candidate: Candidate,
     /// Whether a commit of this draft has had an unknown outcome.

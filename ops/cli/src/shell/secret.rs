@@ -6,17 +6,53 @@ use config::edit::{Edit, Path, PathError};
 use config::schema::access::{API_KEY_HASH, API_KEY_SCOPE, API_KEY_USER, PASSWORD_HASH};
 use crossterm::event::{KeyCode, KeyModifiers};
 
+use proto::ops::{ChangeAccountRequest, ShowAccountRequest};
+use types::access::Credentials;
+
 use super::terminal::{RawModeGuard, read_key};
 use super::{LineError, LineResult, Shell, success_message};
+use crate::client::{self, Client};
 use crate::password;
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> LineResult {
         let path = access_management_entry_path("user", &user)?;
+        if self.is_own_limited_account(&user).await {
+            return self.change_own_password(user).await;
+        }
         let candidate = &self.draft().await?.candidate;
         let hash = password::hash(&password::prompt_new_password(candidate, read_hidden_line)?)?;
         self.apply(&Edit::Set(path, &PASSWORD_HASH, hash)).await?;
         success_message(format!("The password of {user} is in the candidate.\n"))
+    }
+
+    async fn is_own_limited_account(&self, user: &str) -> bool {
+        let account = async {
+            Client::connect(&self.socket, None)
+                .await?
+                .call(ShowAccountRequest {})
+                .await
+        };
+        account
+            .await
+            .is_ok_and(|it| it.user == user && it.method == "socket" && !it.is_administrator)
+    }
+
+    /// Commits at once, because the user may be unable to commit a candidate.
+    async fn change_own_password(&self, user: String) -> LineResult {
+        let password = password::prompt_twice(1, read_hidden_line)?;
+        let request = ChangeAccountRequest {
+            new_password: Some(password.clone()),
+            ..ChangeAccountRequest::default()
+        };
+        Client::connect(&self.socket, None)
+            .await?
+            .call(request)
+            .await?;
+        if matches!(client::current_credentials(), Credentials::Password(..)) {
+            client::set_login_credentials(user, password);
+        }
+        success_message("Your password has changed. It needs no commit.\n")
     }
 
     pub(super) async fn create_api_key(&mut self, name: String) -> LineResult {

@@ -1185,6 +1185,9 @@ impl ShowCommand {
                 let (interface, search) = (args.interface.clone(), args.search.clone());
                 query
                     .show(ShowClientsRequest {
+                        skip: 0,
+                        sort: None,
+                        is_reversed: false,
                         limit: 0,
                         interface,
                         search,

@@ -73,6 +73,7 @@ pub(super) fn history_request(args: &StatsArgs, since_ms: Option<u64>) -> QueryS
 
 pub(super) fn events_request(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequest {
     ShowEventsRequest {
+        search: None,
         topic: args.topic.clone(),
         since_ms,
         limit: args.options.rows.row_count_for_api(),

@@ -268,6 +268,24 @@ async fn request_and_builtin_commands_match_transcript() {
     assert_transcript("shell_orders", lines).await;
 }
 
+#[tokio::test]
+async fn object_commands_match_transcript() {
+    let lines = r#"
+        add port-forward web public-port 80 public-port 443 server 192.0.2.10
+        add rule 20 action drop source "192.0.2.7, 192.0.2.8"
+        edit network guest vlan 31
+        edit network guest vlan 31 vlan 32
+        edit network guest vlna 31
+        edit network guest vlan
+        remove netwrok guest
+        remove network guest
+        list networks
+        list network guest
+        edit network ?
+        edit host tv ?"#;
+    assert_transcript("shell_objects", lines).await;
+}
+
 /// Lists `command` and its subcommands recursively, each as its full name with its first example from the help.
 fn command_examples(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
     let help = command.get_after_help().map_or_default(ToString::to_string);

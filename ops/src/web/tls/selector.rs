@@ -9,7 +9,6 @@ use std::time::Duration;
 use identity::Certificate;
 use runtime::files::{self, ReadAccess};
 use runtime::{Clock, watch};
-use tokio_rustls::TlsAcceptor;
 use types::Instant;
 
 use super::issuer::{Issuer, Subject};
@@ -115,20 +114,27 @@ impl CertificateSelector {
         Ok(selector)
     }
 
-    /// The TLS configuration for a connection to the socket address `local`.
-    pub(in crate::web) fn acceptor(&self, local: IpAddr) -> Option<TlsAcceptor> {
+    /// The key and the certificate chain for each socket address. `None` stands for all other addresses.
+    pub(in crate::web) fn keys_and_chains(&self) -> BTreeMap<Option<IpAddr>, String> {
         if let Some(certificate) = &self.custom {
-            return Some(certificate.acceptor.clone());
+            return [(None, certificate.key_and_chain.clone())].into();
         }
-        let translated = self
-            .settings
-            .certificates
-            .router_address_by_internal
-            .get(&local);
-        let candidates = [*translated.unwrap_or(&local), self.settings.listen.ip()];
-        candidates
-            .into_iter()
-            .find_map(|it| self.shared.current(&Subject::Server(it))?.acceptor.clone())
+        let own = self.own_addresses().into_iter().map(|it| (Some(it), it));
+        let translated = self.settings.certificates.router_address_by_internal.iter();
+        let subjects = own.chain(translated.map(|(local, it)| (Some(*local), *it)));
+        let pem = |(local, subject)| {
+            Some((
+                local,
+                self.shared
+                    .current(&Subject::Server(subject))?
+                    .pem()
+                    .to_owned(),
+            ))
+        };
+        subjects
+            .chain([(None, self.settings.listen.ip())])
+            .filter_map(pem)
+            .collect()
     }
 
     /// The SHA-256 fingerprint of the certificate at the node's API address, in hexadecimal.

@@ -9,7 +9,6 @@ use std::fmt;
 
 use identity::{Certificate, MIN_PLAUSIBLE_CLOCK_UNIX_S};
 use serde::{Deserialize, Serialize};
-use tokio_rustls::TlsAcceptor;
 
 use super::SECONDS_PER_DAY;
 use super::issuer::{Issuer, Subject};
@@ -51,22 +50,25 @@ struct Record {
 pub(super) struct LoadedCertificate {
     record: Record,
     pub(super) certificate: Certificate,
-    /// `None` for the CA.
-    pub(super) acceptor: Option<TlsAcceptor>,
 }
 
 impl LoadedCertificate {
     fn load(record: Record) -> Result<Self, Box<dyn Error>> {
         let pem = record.pem.as_bytes();
+        if matches!(record.subject, Subject::Server(_)) {
+            super::acceptor_for(pem)?;
+        }
         Ok(Self {
             certificate: Certificate::all_from_pem(pem)?
                 .pop()
                 .ok_or("there is no certificate")?,
-            acceptor: matches!(record.subject, Subject::Server(_))
-                .then(|| super::acceptor_for(pem))
-                .transpose()?,
             record,
         })
+    }
+
+    /// The certificate in PEM. That of a server is preceded by its key.
+    pub(super) fn pem(&self) -> &str {
+        &self.record.pem
     }
 
     fn is_valid(&self, unix_s: u64) -> bool {

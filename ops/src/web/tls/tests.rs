@@ -41,6 +41,7 @@ fn settings(addresses: &[IpAddr]) -> Arc<WebSettings> {
         allowed_origins: Vec::new(),
         max_requests_per_second: 1,
         prometheus_enabled: false,
+        offers_openid: false,
         certificates: CertificateSettings {
             node_addresses: addresses.iter().copied().collect(),
             ..CertificateSettings::default()

@@ -18,7 +18,8 @@ use types::Instant;
 use types::access::{AuthenticatedClient, Capability};
 
 use super::snapshots::SnapshotSource;
-use crate::web::context::{Frame, HubDriverMessage, ServerContext, ServerStatus, WebSocketHandle};
+use crate::web::context::{HubDriverMessage, ServerContext, ServerStatus, WebSocketHandle};
+use crate::web::link::Frame;
 use crate::web::port::WebSettings;
 
 /// Capacity of the driver's mailbox. When it is full, senders wait, which clients see as TCP backpressure.
@@ -250,7 +251,7 @@ impl HubDriver {
                     .sockets
                     .remove(&id)?
                     .frames
-                    .try_send(Frame::Close(close));
+                    .try_send(Frame::Close(close.code, close.reason.to_owned()));
                 return None;
             }
             Action::SendPeerRequest(number, request) => {

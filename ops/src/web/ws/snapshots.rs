@@ -13,8 +13,8 @@ use recovery::{Channel, PeerLiveness, Row, RowEventTypes};
 use serde_json::{Map, Value, json};
 use types::access::Caller;
 
+use crate::rpc::reflect;
 use crate::web::context::ServerContext;
-use crate::web::rest::routes;
 
 /// How long to wait for an API call's reply, and the maximum number of such waits. Waiting continues while the called
 /// node is reachable, so that a slow node's rows do not disappear from the channel.
@@ -70,7 +70,7 @@ impl SnapshotSource<'_> {
         let caller = Caller::administrator("the API's channels".to_owned());
         let empty = Map::new();
         let fields = fields.as_object().unwrap_or(&empty);
-        let pending = routes::call_by_name(&self.0.backend_slot, (caller, node), call, fields);
+        let pending = reflect::call_by_name(&self.0.backend_slot, (caller, node), call, fields);
         let mut pending = std::pin::pin!(pending);
         for _ in 0..CALL_TIMEOUT_AND_ATTEMPTS.1 {
             if let Ok(answer) =

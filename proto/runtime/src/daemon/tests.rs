@@ -21,7 +21,7 @@ fn new_supervisor() -> Supervisor {
 fn start_script(supervisor: &mut Supervisor, script: &str) {
     let mut command = Command::new("sh");
     command.args(["-c", script]);
-    supervisor.handle_spawn_result(spawn_with_pipe(command));
+    supervisor.handle_spawn_result(spawn_with_pipe(command.stdin(Stdio::null())));
 }
 
 #[tokio::test]
