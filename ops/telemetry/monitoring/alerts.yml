@@ -8,10 +8,14 @@ groups:
           group by (job, instance, tandem_router_name, tandem_node_name)
           ({__name__=~"target_info|tandem_ha_node_active", tandem_node_name!=""})
 
+      # The routers of two sites may have the same name.
+      - record: cluster:tandem_node:info
+        expr: group by (job, instance, tandem_cluster_id, tandem_router_name, tandem_node_name) ({__name__=~"target_info|tandem_ha_node_active", tandem_node_name!=""})
+
       - alert: TandemNodeMissing
         expr: |
-          last_over_time(instance:tandem_node:info[1d])
-          unless on (tandem_router_name, tandem_node_name) instance:tandem_node:info
+          last_over_time(cluster:tandem_node:info[1d])
+          unless on (tandem_cluster_id, tandem_router_name, tandem_node_name) cluster:tandem_node:info
         for: 1m
         labels:
           severity: critical
