@@ -64,6 +64,22 @@ def snmp(pair: Pair) -> None:
     pair.a.shell("systemctl stop snmpd")
 
 
+def web(pair: Pair) -> None:
+    """Under the unit, a confined process of the package's own user serves HTTPS, and is restarted."""
+    address = VIRTIO.address(4, 1)
+    service = "device-interface virtio network-interface virtio host-service web access-policy 0.0.0.0/0 permission allow"
+    request = "printf 'GET /api/v1/login/methods HTTP/1.0\\r\\n\\r\\n'"
+    fetch = f"{request} | timeout 30 openssl s_client -quiet -connect {address}:443 2>&1 || true"
+    lines = [f"node {node} {it}" for node in "ab" for it in (service, "api-address 127.0.0.1")]
+    with pair.configured("".join(f"config authority router pair {it}\n" for it in lines)):
+        for _ in range(2):
+            wait_for("an HTTPS reply", lambda: '"openid"' in network.shell(fetch, "ip", "netns", "exec", VIRTIO.host.name))
+            pid = int(pair.a.shell("ps -u tandem-web -o pid="))
+            status = dict(line.split(":\t", 1) for line in pair.a.shell(f"cat /proc/{pid}/status").splitlines())
+            require(int(status["CapPrm"], 16) == 0 and int(status["Seccomp_filters"]) > 1, "the web process is not confined")
+            pair.a.shell(f"kill -KILL {pid}")
+
+
 def address_hook(pair: Pair) -> None:
     """Under the unit, an address hook of another user reaches the router's resolver through the uplink."""
     server, answer = WAN.address(4, 10), "198.51.100.53"

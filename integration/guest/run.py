@@ -20,6 +20,7 @@ from check_package import (
     privileges,
     removal,
     snmp,
+    web,
     witness,
 )
 from check_shaping import shaping
@@ -28,7 +29,7 @@ from pair import Pair
 # The checks share one boot and run in this order. Node a is alone until `failover`.
 CHECKS = {
     check.__name__: check
-    for check in (transfers, privileges, bgp, dhcp, snmp, address_hook, shaping, xdp, removal, failover, witness)
+    for check in (transfers, privileges, bgp, dhcp, snmp, web, address_hook, shaping, xdp, removal, failover, witness)
 }
 # When the first process of these namespaces exits, the kernel removes every process, device and mount of the test.
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child")

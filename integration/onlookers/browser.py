@@ -11,7 +11,8 @@ from playwright.sync_api import expect, sync_playwright
 
 SHOTS = Path(os.environ["TANDEM_SCREENSHOTS"])
 FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"]
-GUEST = ["nsenter", "--net=" + os.environ["TANDEM_VLAN_HOST"].replace("self", str(os.getppid()))]
+VLAN_HOSTS = {it: ["nsenter", "--net=" + os.environ[f"TANDEM_VLAN_{it}"].replace("self", str(os.getppid()))] for it in [30, 40, 50]}
+GUEST = VLAN_HOSTS[30]
 SERVER = lab.inside("server a")
 GUEST_IP, SERVER_IP, WAN_IP = "198.19.30.100", "203.0.113.10", "203.0.113.1"
 LISTEN = """
@@ -58,15 +59,19 @@ def row(page, table, text):
 def fill(page, values):
     for label, value in values.items():
         control = page.get_by_role("dialog").get_by_label(label, exact=True).first
-        if control.evaluate("it => it.tagName") == "SELECT":
+        control.evaluate("it => it.closest('details')?.toggleAttribute('open', true)")
+        kind = control.evaluate("it => it.type")
+        if kind == "select-one":
             control.select_option(label=value)
+        elif kind == "checkbox":
+            control.set_checked(value == "true")
         else:
             control.fill(value)
 
 
 def close(page, button="Save to candidate"):
     press(page.get_by_role("dialog"), button)
-    expect(page.get_by_role("dialog")).to_have_count(0)
+    expect(page.get_by_role("dialog").filter(has_not_text="only copy of the key")).to_have_count(0)
 
 
 def add(page, noun, values):
@@ -103,18 +108,29 @@ def discard(page):
     expect_no_candidate(page)
 
 
+def open_page(browser, node="a", user="", password=lab.KEY):
+    """A tab of its own user, who has sent the login form."""
+    page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 900}).new_page()
+    page.goto(f"https://{lab.ADDRESS[node]}:{lab.PORT}/")
+    log_in(page, user, password)
+    return page
+
+
+def log_in(page, user, password):
+    page.get_by_label("User", exact=True).fill(user)
+    page.get_by_label("Password").fill(password)
+    press(page, "Log in")
+
+
 def run_steps(*steps):
     for command in [f"ip address add {GUEST_IP}/24 dev lan0", "ip route add default via 198.19.30.1"]:
         subprocess.run([*GUEST, *command.split()], check=True)
     listeners, errors = [subprocess.Popen([*host, sys.executable, "-c", LISTEN]) for host in [GUEST, SERVER]], []
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS)
-        page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 900}).new_page()
+        page = open_page(browser)
         page.on("pageerror", lambda it: errors.append(it.stack))
         try:
-            page.goto(f"https://{lab.ADDRESS['a']}:{lab.PORT}/")
-            page.get_by_label("Password").fill(lab.KEY)
-            press(page, "Log in")
             for step in steps:
                 step(page)
                 print(f"  {step.__name__} ... ok")

@@ -50,14 +50,14 @@ def vlan(page):
 
 def rule(page):
     visit(page, "Firewall")
-    expect(row(page, "Rules", "tenant lan").first).to_contain_text("allow")
+    expect(row(page, "If no rule matches", "tenant lan").first).to_contain_text("allow")
     visit(page, "Services")
     add(page, "access policy", {"service": "internet", "source": "guest", "permission": "allow"})
     expect(candidate(page)).to_contain_text("guest gains")
     visit(page, "Sets")
     add(page, "port set", {"name": "mail", "port": "25, 465"})
     visit(page, "Rules")
-    add(page, "rule", {"Port": "mail", "Protocol": "TCP", "Action": "reject"})
+    add(page, "rule", {"Port": "mail", "Protocol": "tcp", "Action": "reject"})
     shoot(page, "rules")
     commit(page)
     expect(row(page, "Rules", "port mail")).to_contain_text("reject")

@@ -224,7 +224,7 @@ def o25_death(page):
     lab.whole()
     active = re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
     go(page, "e", "events")
-    page.get_by_label("Containing").fill("mark-")
+    page.get_by_label("Filter Events").fill("mark-")
     page.evaluate("window.isTheSamePage = true")
     marks = emit(active)
     expect(page.locator("tbody tr")).to_have_count(1)

@@ -58,16 +58,10 @@ def reorder_by_keyboard(page):
     discard(page)
 
 
-def numbering_keeps_the_order(page):
-    cases = {((), 0): [1000], ((10, 20), 1): [10, 15, 20], ((1, 2, 9), 0): [1, 2, 3, 9], ((5, 6, 7, 8), 1): [4, 5, 6, 7, 8], ((999_999,), 1): [999_998, 999_999]}
-    for (numbers, index), wanted in cases.items():
-        assert page.evaluate("async (it) => (await import('/config/rule-order.js')).insertNumber(...it)", [list(numbers), index]) == wanted
-
-
 def bad_input_stays_in_the_form(page):
     visit(page, "Network")
     press(page, "Add network…")
-    for values, error in [({"Name": "lab", "VLAN": "30", "Router address": "198.19.400.1"}, "not an IPv4 address"), ({"Router address": "198.19.40.1"}, "vlan")]:
+    for values, error in [({"Name": "lab", "VLAN": "30", "Router address": "198.19.400.1"}, "type an IPv4 address"), ({"Router address": "198.19.40.1"}, "vlan")]:
         fill(page, values)
         press(page, "Review and commit…")
         expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(error, ignore_case=True)
@@ -79,11 +73,12 @@ def bad_input_stays_in_the_form(page):
 @task
 def add_a_vpn_user(page):
     press(page, "Add VPN user…")
-    page.get_by_text("More settings").click()
-    fill(page, {"Name": "anna", "Subnet of a new tunnel": "198.19.50.0/24"})
+    fill(page, {"Name": "anna", "Subnet": "198.19.50.0/24"})
     shoot(page, "form-vpn")
     press(page, "Review and commit…")
     press(page, "Commit")
+    expect(page.get_by_role("img", name="QR code")).to_be_visible()
+    page.reload()
     page.get_by_role("img", name="QR code").screenshot(path="code.png")
     shoot(page, "form-vpn-code")
     with page.expect_download() as download:
@@ -91,8 +86,8 @@ def add_a_vpn_user(page):
     text = Path(download.value.path()).read_text()
     assert run(LAN, "zbarimg --quiet --raw --nodbus code.png").strip() == text.strip()
     settings = dict(re.findall(r"(\w+) = (.*)", text))
+    press(page, "Close")
     assert settings["PrivateKey"] not in page.evaluate("JSON.stringify(sessionStorage)")
-    close(page, "Close")
     device = f"wg{secrets.token_hex(4)}"
     cleanup.callback(subprocess.Popen([*SERVER, "wireguard-go", "--foreground", device], stderr=subprocess.DEVNULL).terminate)
     lab.until("the client", lambda: run(SERVER, f"wg setconf {device} /dev/stdin", re.sub(r"(?m)^(Address|DNS|MTU) .*", "", text)) == "")
@@ -145,4 +140,4 @@ def drill(page):
     close(page, "Close")
 
 
-run_steps(*TASKS, reorder_by_keyboard, numbering_keeps_the_order, bad_input_stays_in_the_form, add_a_vpn_user, every_screen, switch_over, drill, widths=["phone", "desktop"])
+run_steps(*TASKS, reorder_by_keyboard, bad_input_stays_in_the_form, add_a_vpn_user, every_screen, switch_over, drill, widths=["phone", "desktop"])

@@ -118,7 +118,7 @@ def reserve_a_lease(page):
     visit(page, "Clients")
     expect(row(page, "Clients", "VLAN 30")).to_contain_text("unnamed")
     press(row(page, "Clients", "VLAN 30"), "Reserve…")
-    submit(page, "reserve", {"Address": RESERVED_IP, "Host name": "printer", "Description": MARKUP})
+    submit(page, "reserve", {"Reserved address": RESERVED_IP, "Name": "printer", "Description": MARKUP})
     lab.until("the reserved address", lambda: lease() == RESERVED_IP)
 
 
@@ -151,7 +151,7 @@ def sessions_show_the_forward(page):
 def allow_one_host_to_one_port(page):
     assert not source_seen(LAN, RESERVED_IP, 631)
     press(page, "Add rule…")
-    submit(page, "rule", {"From address": LAN_IP, "To address": RESERVED_IP, "Protocol": "TCP", "Port": "631", "Description": MARKUP}, gained=f"TCP 631 to {RESERVED_IP}")
+    submit(page, "rule", {"From address": LAN_IP, "To address": RESERVED_IP, "Protocol": "tcp", "Port": "631", "Description": MARKUP}, gained=f"TCP 631 to {RESERVED_IP}")
     lab.until("the rule", lambda: source_seen(LAN, RESERVED_IP, 631) == LAN_IP)
     assert not source_seen(LAN, RESERVED_IP)
 
@@ -164,7 +164,7 @@ def block_a_host(page):
     visit(page, "Clients")
     expect(row(page, "Clients", RESERVED_IP).get_by_title(SECOND_IP)).to_be_visible()
     press(row(page, "Clients", RESERVED_IP), "Block…")
-    submit(page, "block", {"Host name": "printer"}, lost="host printer")
+    submit(page, "block", {}, lost="host printer")
     lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP) and not source_seen(GUEST, LISTED_IP))
     run(GUEST, f"ip address delete {SECOND_IP}/24 dev lan0")
     lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
@@ -202,7 +202,7 @@ def block_a_list(page):
 @task
 def change_the_wan_address(page):
     visit(page, "Network")
-    press(page, "Change address…")
+    press(row(page, "Uplinks", "wan"), "Edit…")
     submit(page, "uplink", {"Address": f"{NEW_WAN_IP}/24"})
     lab.until("the new address", lambda: source_seen(LAN, SERVER_IP) == NEW_WAN_IP)
     lab.until("the port forward", lambda: source_seen(SERVER, NEW_WAN_IP, 80))
@@ -211,7 +211,7 @@ def change_the_wan_address(page):
 @task
 def roll_back(page):
     visit(page, "System")
-    expect(page.locator("tbody tr").first).to_contain_text("Change the address of wan")
+    expect(page.locator("tbody tr").first).to_contain_text("Edit uplink wan")
     press(page, "Roll back to…")
     close(page, "Commit")
     lab.until("the old address", lambda: source_seen(LAN, SERVER_IP) == WAN_IP)
@@ -230,13 +230,15 @@ def host_names_stay_text(page):
     for links in [["Overview"], ["Monitor", "Troubleshoot"], ["Clients"]]:
         visit(page, *links)
         expect(page.locator("main")).to_contain_text(MARKUP)
-    press(page, "Block…")
-    expect(page.get_by_role("dialog").get_by_role("heading")).to_contain_text(MARKUP)
+    press(page, "Trace…")
+    expect(page.get_by_role("dialog").get_by_role("heading").first).to_contain_text(MARKUP)
+    close(page, "Close")
+    press(row(page, "Clients", RESERVED_IP), "Block…")
     close(page)
-    expect(section(page, "Clients")).to_contain_text("block uncommitted")
+    expect(section(page, "Clients")).to_contain_text("blocked in the candidate")
     page.reload()
     visit(page, "Firewall")
-    expect(row(page, "Rules", f"Block {MARKUP}")).to_be_visible()
+    expect(row(page, "Rules", "Block printer")).to_be_visible()
     discard(page)
 
 
@@ -250,7 +252,7 @@ def add_a_dns_name_while_the_active_node_dies(page):
     shoot(page, "form-dns")
     close(page)
     press(page, "Add DNS name…")
-    fill(page, {"Name": "files.office.example", "Address": "nas.office.example"})
+    fill(page, {"Name": "files.office.example", "Alias of": "nas.office.example"})
     lab.order(f"power-off {active}")
     begun = time.monotonic()
     close(page)

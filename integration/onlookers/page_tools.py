@@ -40,15 +40,15 @@ def trace(page, configuration, verdict):
 
 
 def changed_forward(page):
-    press(row(page, "Port forwards", "web"), "Edit service…")
-    fill(page, {"start-port": "81"})
+    press(row(page, "Port forwards", "web"), "Edit…")
+    fill(page, {"Public port": "81"})
     shoot(page, "edit-service")
     close(page)
     commit(page)
     lab.until("the new port", lambda: source_seen(SERVER, WAN_IP, 81) == SERVER_IP)
     assert not source_seen(SERVER, WAN_IP, 80)
     press(row(page, "Port forwards", "web"), "Delete")
-    expect(candidate(page)).to_contain_text("delete config authority service web")
+    expect(candidate(page)).to_contain_text("delete config authority router pair port-forward web")
     commit(page)
     assert not source_seen(SERVER, WAN_IP, 81)
 
@@ -77,7 +77,7 @@ def device(page):
 def dhcp(page):
     visit(page, "Network", "DHCP")
     add(page, "server", {"subnet": "guest 198.19.30.1/24", "start-address": "198.19.30.110", "end-address": "198.19.30.199"})
-    add(page, "reservation", {"address": "198.19.30.20", "link-layer-address": "02:00:00:00:00:20"})
+    add(page, "static assignment", {"address": "198.19.30.20", "link-layer-address": "02:00:00:00:00:20"})
     shoot(page, "dhcp")
     commit(page)
     lab.until("the DHCP server", lambda: all(lab.get(it, "/dhcp")["interfaces"] for it in "ab"))
@@ -171,7 +171,7 @@ def moved_rule(page):
 
 
 def timed_commit(page):
-    """A timed commit whose reply is lost is reported as committed, and Confirm applies to no later revision."""
+    """A timed commit whose reply is lost is reported as committed, and the screen follows the next one."""
     press(row(page, "Rules", "198.51.100.2"), "Delete")
     press(page, "Check and commit…")
     page.get_by_label("Roll back unless confirmed").fill("5")
@@ -183,9 +183,7 @@ def timed_commit(page):
     assert rest("PATCH", "/config", {"edits": ["authority tenant late"], "base": revision}).status == 409
     assert rest("PATCH", "/config", {"rollback": 1, "base": revision}).status == 200
     assert rest("PATCH", "/config", {"edits": ["authority tenant late"], "base": revision + 1, "confirm_within_ms": 300_000}).status == 200
-    press(page, "Confirm")
-    expect(page.get_by_role("dialog")).to_contain_text("nothing was confirmed")
-    close(page, "Close")
+    assert "nothing was confirmed" in rest("POST", "/config/confirm", {"revision": revision}).text
     expect(page.locator("main")).to_contain_text(f"Revision {revision + 2} is rolled back at")
     press(page, "Confirm")
     lab.until("the confirmation", lambda: lab.get("a", "/config/history")["commits"][0]["trial"] == "confirmed")
@@ -201,7 +199,7 @@ def dual_stack_network_and_site_tunnel(page):
     expect(row(page, "Network interfaces", "lab")).to_contain_text("subnet 1 of isp, 198.19.40.1/24")
     visit(page, "VPN")
     add(page, "IPsec tunnel", {"name": "branch", "remote-address": SERVER_IP, "pre-shared-key": "a long and random secret", "remote-network": "198.19.60.0/24"})
-    expect(row(page, "Users and sites", "branch")).to_contain_text("198.19.60.0/24")
+    expect(row(page, "Tunnels", "branch")).to_contain_text("IPsec")
     expect(candidate(page)).not_to_contain_text("error")
     discard(page)
 

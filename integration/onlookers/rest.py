@@ -17,14 +17,17 @@ EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
     **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
     ("POST", "/config/preview"): READ,
-    ("POST", "/tunnels/prepare-user"): READ,
+    **{("POST", it): READ for it in ["/tunnels/prepare-user", "/objects/search", "/objects/prepare"]},
+    ("GET", "/objects"): READ,
+    ("PUT", "/objects"): WRITE,
+    ("POST", "/objects/delete"): WRITE,
     **{("GET", it): READ for it in ["/faults", "/nat", "/firewall/reachability"]},
     **{("POST", it): {"admin"} for it in ["/capture", "/capture/read", "/service-ping"]},
     ("POST", "/system/support-bundle"): READ,
     **{it: READ for it in [("POST", "/trace"), ("GET", "/firewall"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
     **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
-    **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket", "/logout"]},
+    **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket", "/logout", "/account"]},
 }
 # What lets an order pass the gate and do nothing.
 HARMLESS = {"/ha/switchover": {"dry_run": True}, "/ha/drill": {"group": "none"}, "/ha/maintenance": {"end": True}, "/config": {"base": 1}}
@@ -36,7 +39,7 @@ def case_the_description_is_valid_openapi():
 
 def case_each_route_lets_in_the_roles_that_it_should():
     paths, tried = get("a", "/openapi.json")["paths"], 0
-    for path, method in [(path.removeprefix("/api/v1"), it.upper()) for path in paths for it in paths[path] if not path.endswith("login")]:
+    for path, method in [(path.removeprefix("/api/v1"), it.upper()) for path in paths for it in paths[path] if "/login" not in path]:
         allowed = ONLY.get((method, path), EVERYBODY if method == "GET" else ORDER)
         for role in [None, "nobody", *sorted(EVERYBODY)]:
             reply = Rest("a", role and f"key-of-{role}")(method, path, None if method == "GET" else HARMLESS.get(path, {}))

@@ -1,30 +1,25 @@
-"""Opens the page of a pair from `tandem setup` at its LAN address, in a Chromium that checks certificates."""
+"""Opens the page of a pair from onlookers/sites.rs at its LAN address, in a Chromium that checks certificates."""
 
 import json
 import os
 import shutil
+import ssl
 import subprocess
 import sys
 import time
+import urllib.error
+import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import lab
-from browser import FLAGS, SERVER, SHOTS, press
+from browser import FLAGS, SHOTS, press
 from playwright.sync_api import expect, sync_playwright
 
 VIEWPORTS = {"desktop": {"width": 1366, "height": 850}, "phone": {"width": 380, "height": 800}}
 # Keeps Chromium from sending its own DNS queries through the pair.
 NO_LOOKUPS = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 192.0.2.1"
-# The provider's resolver: no name has records.
-RESOLVER = """
-import socket
-server = socket.socket(type=socket.SOCK_DGRAM)
-server.bind(("", 53))
-while True:
-    query, client = server.recvfrom(2000)
-    server.sendto(query[:2] + bytes([0x81, 0x80]) + query[4:], client)
-"""
+LAN_NAME = "staff" if "office" in sys.argv else "lan"
 cleanup = ExitStack()
 screenshot_widths = []
 
@@ -44,6 +39,17 @@ def start(host, script, *arguments):
     process = subprocess.Popen([*host, sys.executable, "-c", script, *map(str, arguments)])
     cleanup.callback(process.kill)
     return process
+
+
+def rest(page, method, path, body=None):
+    """Calls the API with the page's login, but not through the page."""
+    headers = {"authorization": "Bearer " + page.evaluate("sessionStorage.getItem('key')")}
+    request = urllib.request.Request(f"{page.url.split('#')[0]}api/v1{path}", body and json.dumps(body).encode(), headers, method=method)
+    tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile="tandem.crt"))
+    try:
+        return json.load(urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=35))
+    except urllib.error.HTTPError as error:
+        raise AssertionError(error.read()) from error
 
 
 def shoot(page, name):
@@ -67,9 +73,8 @@ def trusting_home():
 
 @contextmanager
 def logged_in_page():
-    start(SERVER, RESOLVER)
-    admin = tandem("create-admin --interface lan")
-    [url], home, errors = admin["urls"], trusting_home(), []
+    admin = tandem(f"create-admin --interface {LAN_NAME}")
+    [url, *_], home, errors = admin["urls"], trusting_home(), []
     lab.until("the page", lambda: run([], f"curl --silent --show-error --noproxy * --max-time 5 --cacert tandem.crt {url}"))
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=[*FLAGS, NO_LOOKUPS], env={"HOME": home, "PATH": os.environ["PATH"]})

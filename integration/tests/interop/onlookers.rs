@@ -3,6 +3,7 @@
 //! Each script has its own router, runs on the witness's host or in the LAN, and requests node failures over a socket.
 
 mod fast_clock;
+mod sites;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixListener;
@@ -20,10 +21,8 @@ use nix::sys::signal::Signal;
 
 use crate::TANDEM_BINARY;
 
-/// The scripts that run in the LAN of the pair that `tandem setup` writes, and enable the API themselves.
-const SETUP_SCRIPTS: [&str; 3] = ["page_tasks", "page_screens", "page_scale"];
-const SETUP_ARGUMENTS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 \
-    --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --dhcp-range 192.0.2.110-192.0.2.199 --dns 203.0.113.10";
+/// The VLANs of the LAN that have a host.
+const VLANS: [u16; 3] = [30, 40, 50];
 
 pub(crate) const CASES: &[Case] = &[
     Case::new(
@@ -111,6 +110,33 @@ pub(crate) const CASES: &[Case] = &[
     })
     .mark_as_slow()
     .run_alone(),
+    Case::new("objects_come_and_go_on_an_imported_site", |it| {
+        run_api_client_script(it, "objects imported")
+    })
+    .run_alone(),
+    Case::new("objects_come_and_go_on_the_site_of_setup", |it| {
+        run_api_client_script(it, "objects setup")
+    })
+    .mark_as_slow(),
+    Case::new("objects_come_and_go_in_the_office_example", |it| {
+        run_api_client_script(it, "objects office")
+    })
+    .mark_as_slow(),
+    Case::new("web_page_serves_a_team", |it| {
+        run_api_client_script(it, "page_team")
+    })
+    .mark_as_slow()
+    .run_alone(),
+    Case::new(
+        "logins_work_with_codes_openldap_and_an_openid_provider",
+        |it| run_api_client_script(it, "logins"),
+    ),
+    Case::new("web_process_is_confined_and_restarted", |it| {
+        run_api_client_script(it, "web_process")
+    }),
+    Case::new("ansible_changes_nothing_on_its_second_run", |it| {
+        run_api_client_script(it, "ansible_role")
+    }),
     Case::new("one_cli_command_enables_the_first_web_login", |it| {
         run_api_client_script(it, "first_login")
     }),
@@ -135,26 +161,19 @@ fn run_script_in_quorum_mode(
     quorum_mode: QuorumMode,
 ) -> Result<()> {
     packages::check_installed(&[("chromium", "chromium")])?;
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let python = target.join("python/bin/python");
-    ensure!(
-        python.exists(),
-        "the Python clients are missing: install them with '.ci/run tools'"
+    let (target, python) = (
+        Path::new(env!("CARGO_TARGET_TMPDIR")),
+        python_with_clients()?,
     );
     let scripts = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../integration/onlookers");
-    let users = std::fs::read_to_string(scripts.join("users.conf"))?;
-    let lines: Vec<_> = users
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .map(str::to_owned)
-        .collect();
-    let (mut pair, mut fast_clock) = (
-        start_pair_for_script(sandbox, script, quorum_mode, &lines)?,
-        None,
-    );
-    let is_in_lan = SETUP_SCRIPTS.contains(&script);
-    let vlan = (is_in_lan || matches!(script, "forms" | "page_tools"))
-        .then(|| add_vlan_host(&pair))
+    let (script, site) = sites::script_and_site(script);
+    let (mut pair, _provider) = match site {
+        Some(site) => sites::start(sandbox, site).map(|(pair, provider)| (pair, Some(provider)))?,
+        None => (start_pair_for_script(sandbox, script, quorum_mode)?, None),
+    };
+    let (is_in_lan, mut fast_clock) = (site.is_some(), None);
+    let vlans = (is_in_lan || matches!(script, "forms" | "page_tools" | "page_team" | "logins"))
+        .then(|| add_vlan_hosts(&pair))
         .transpose()?;
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
@@ -162,14 +181,13 @@ fn run_script_in_quorum_mode(
     command
         .args(["-B", "-u"])
         .arg(scripts.join(script).with_extension("py"))
+        .args(site)
         .current_dir(pair.directory());
     command
         .env("TANDEM_PROGRAM", tandem_binary_path())
         .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
-    command.envs(
-        vlan.iter()
-            .map(|(_, host)| ("TANDEM_VLAN_HOST", host.netns().path())),
-    );
+    let hosts = vlans.iter().flat_map(|(_, hosts)| VLANS.iter().zip(hosts));
+    command.envs(hosts.map(|(vlan, host)| (format!("TANDEM_VLAN_{vlan}"), host.netns().path())));
     let host = if is_in_lan {
         &pair.network.client
     } else {
@@ -192,40 +210,30 @@ fn run_script_in_quorum_mode(
     pair.check_running()
 }
 
-/// Makes the LAN a trunk, and adds an unconfigured host in VLAN 30.
-fn add_vlan_host(pair: &Pair) -> Result<(lab::VlanTrunk, lab::host::Host)> {
+fn python_with_clients() -> Result<PathBuf> {
+    let python = Path::new(env!("CARGO_TARGET_TMPDIR")).join("python/bin/python");
+    ensure!(
+        python.exists(),
+        "the Python clients are missing: install them with '.ci/run tools'"
+    );
+    Ok(python)
+}
+
+/// Makes the LAN a trunk, and adds an unconfigured host in each of [`VLANS`].
+fn add_vlan_hosts(pair: &Pair) -> Result<(lab::VlanTrunk, Vec<lab::host::Host>)> {
     pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
-    let trunk = lab::VlanTrunk::new(&pair.network.switch, "lan", &[30])?;
-    let host = trunk.create_host_in_vlan(&pair.network.switch, "guest", 30)?;
-    Ok((trunk, host))
+    let trunk = lab::VlanTrunk::new(&pair.network.switch, "lan", &VLANS)?;
+    let hosts =
+        VLANS.map(|it| trunk.create_host_in_vlan(&pair.network.switch, &format!("vlan{it}"), it));
+    Ok((trunk, hosts.into_iter().collect::<Result<_>>()?))
 }
 
-fn start_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
-    packages::check_installed(&[("certutil", "libnss3-tools"), ("zbarimg", "zbar-tools")])?;
-    let program = tandem_binary_path();
-    let output = Command::new(&program)
-        .args(SETUP_ARGUMENTS.split_whitespace())
-        .output()?;
-    ensure!(output.status.success(), "tandem setup failed: {output:?}");
-    let site = String::from_utf8(output.stdout)?;
-    let rewrite = |name: &str, text: &str| match name {
-        "site.conf" => site.clone(),
-        _ => text.to_owned(),
-    };
-    let mut pair = Pair::bootstrap_with_edited_files(sandbox, &program, &rewrite)?;
-    pair.join_second_node()?;
-    Ok(pair)
-}
-
-fn start_pair_for_script(
-    sandbox: &Sandbox,
-    script: &str,
-    quorum_mode: QuorumMode,
-    lines: &[String],
-) -> Result<Pair> {
-    if SETUP_SCRIPTS.contains(&script) {
-        return start_pair_from_setup(sandbox);
-    }
+fn start_pair_for_script(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> Result<Pair> {
+    let users = include_str!("../../onlookers/users.conf").lines();
+    let lines = &users
+        .filter(|line| !line.starts_with('#'))
+        .map(str::to_owned)
+        .collect::<Vec<_>>();
     if script != "skew" {
         return api::start_api_pair_in_quorum_mode(
             sandbox,

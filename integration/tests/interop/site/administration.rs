@@ -63,6 +63,52 @@ fn log_in_twice(run: &mut SiteRun<'_>, side: Side) -> Result<[String; 2]> {
     Ok([log_in()?, log_in()?])
 }
 
+/// Adds a network and a port forward by REST, and removes them in the shell, in four commits.
+fn add_and_delete_objects(run: &SiteRun<'_>, side: Side, token: &str) -> Result<()> {
+    let text = || {
+        Ok::<_, anyhow::Error>(string_field(
+            &curl(run, &format!("-f --oauth2-bearer {token} {API_URL}/config"))?.parse()?,
+            "text",
+        ))
+    };
+    let before = text()?;
+    let objects = [
+        (
+            "network",
+            json!({ "vlan": "3999", "address": "198.19.239.1/24", "ipv6": "false" }),
+        ),
+        (
+            "port-forward",
+            json!({ "public-port": "2299", "server": "198.19.239.9" }),
+        ),
+    ];
+    for (kind, fields) in &objects {
+        let body = json!({ "kind": kind, "name": "spare-object", "fields": fields });
+        for is_changed in [true, false] {
+            let reply = curl(
+                run,
+                &format!("-m 30 -X PUT -d {body} --oauth2-bearer {token} {API_URL}/objects"),
+            )?;
+            ensure!(
+                reply.parse::<serde_json::Value>()?.get("changed") == Some(&json!(is_changed)),
+                "{reply}"
+            );
+        }
+    }
+    for (kind, _) in objects.iter().rev() {
+        expect_cli(
+            run,
+            (
+                side,
+                &["shell", &format!("remove {kind} spare-object"), "commit"],
+            ),
+            (true, ""),
+        )?;
+    }
+    ensure!(text()? == before, "the objects have left something behind");
+    Ok(())
+}
+
 pub(super) fn logout_revocation_and_timed_commit_hold_through_a_takeover(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -87,11 +133,12 @@ pub(super) fn logout_revocation_and_timed_commit_hold_through_a_takeover(
         let other = [&confirm[..], &["1"]].concat();
         expect_cli(run, (survivor, &other), (false, "nothing was confirmed"))?;
         expect_cli(run, (survivor, &confirm), (true, ""))?;
+        add_and_delete_objects(run, survivor, &kept)?;
         expect_cli(run, (survivor, &revoke), (true, ""))?;
 
         run.repair(fault)?;
         run.await_recovery()?;
-        let rollback = ["configure", "rollback", "2"];
+        let rollback = ["configure", "rollback", "6"];
         expect_cli(run, (active, &rollback), (true, "user admin stays deleted"))?;
         ensure!(status_with(run, &kept)? == "401");
         run.await_recovery().map(drop)
