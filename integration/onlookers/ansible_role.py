@@ -44,6 +44,14 @@ def case_objects():
     assert "VLAN" in play(objects=[{"kind": "network", "name": "lab", "fields": {"vlan": 5000}}], status=2)[1]
 
 
+def case_slip_opens_nothing():
+    before, forward = lab.get("b", "/config")["revision"], {"kind": "port-forward", "name": "app", "fields": {"public-port": 83, "server": "192.0.2.80"}}
+    assert "unknown keys allowed-sources" in play(objects=[{**forward, "allowed-sources": "203.0.113.10"}], status=2)[1]
+    for empty in [None, []]:
+        assert "has no value" in play(objects=[{**forward, "fields": {**forward["fields"], "allowed-sources": empty}}], status=2)[1]
+    assert lab.get("b", "/config")["revision"] == before
+
+
 def case_whole_configuration():
     text = lab.get("b", "/config")["text"] + "# for visitors\nconfig authority tenant guest\n"
     changed, output = play("--check", config=text)

@@ -49,7 +49,16 @@ def as_text(value: object) -> str:
         return ", ".join(map(as_text, value))
     if isinstance(value, bool):
         return str(value).lower()
-    return "" if value is None else str(value)
+    return str(value)
+
+
+def field_texts(module: Any) -> dict[str, str]:
+    """An empty field can mean anyone, so only an empty string clears one."""
+    fields = {**module.params["fields"], **module.params["secret_fields"]}
+    for name, value in fields.items():
+        if value is None or (isinstance(value, list) and not any(it not in (None, "") for it in value)):
+            module.fail_json(msg=f'the field {name} has no value; "" clears it')
+    return {name: as_text(value) for name, value in fields.items()}
 
 
 def main() -> None:
@@ -63,7 +72,7 @@ def main() -> None:
     given = module.params
     request = {"comment": given["comment"], "dry_run": module.check_mode}
     if given["kind"]:
-        fields = {name: as_text(value) for name, value in {**given["fields"], **given["secret_fields"]}.items()}
+        fields = field_texts(module)
         method, path = ("PUT", "/objects") if given["state"] == "present" else ("POST", "/objects/delete")
         reply = call(module, method, path, {**request, "kind": given["kind"], "name": given["name"], "fields": fields})
         commit = reply["commit"] or {}

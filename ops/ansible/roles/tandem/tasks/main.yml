@@ -4,6 +4,14 @@
     fail_msg: set either tandem_config or tandem_objects
     quiet: true
 
+- name: Check that each object has only known keys
+  ansible.builtin.assert:
+    that: tandem_unknown | length == 0
+    fail_msg: "unknown keys {{ tandem_unknown | join(', ') }}: an object has kind, name, state and fields"
+    quiet: true
+  vars:
+    tandem_unknown: "{{ tandem_objects | map('list') | flatten | difference(['kind', 'name', 'state', 'fields']) }}"
+
 - name: Commit the configuration
   tandem:
     url: "{{ tandem_url }}"
