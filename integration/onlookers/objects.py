@@ -159,6 +159,15 @@ def hosts(_page):
         start(where, LISTEN)
 
 
+def assertion_holds_against_an_object(_page):
+    """In the office, guests would reach the staff's network through a public forward."""
+    shell = [os.environ["TANDEM_PROGRAM"], "shell", "--socket", "b/tandem.sock"]
+    done = subprocess.run([*shell, f"add port-forward app public-port 2280 server {LAN_IP}", "commit"], capture_output=True, text=True, check=False)
+    assert done.returncode and "guest-isolated" in done.stdout + done.stderr, done
+    # The second assertion forbids blocking a host of the staff.
+    subprocess.run([*shell, *(f"delete authority firewall assertion {it}" for it in ["guest-isolated", "staff-reaches-web"]), "commit"], check=True)
+
+
 def configuration():
     lab.until("both nodes", lambda: len({tandem("show config", it)["revision"] for it in "ab"}) == 1)
     return tandem("show config")["text"]
@@ -186,4 +195,5 @@ def invitation_and_tunnel_commands(_page):
 
 
 KINDS = [network, uplink, port_forward, host, dns_name, vpn_user]
-run_steps(hosts, *(step(way, kind) for way in [by_shell, by_rest, by_page] for kind in KINDS), invitation_and_tunnel_commands)
+FIRST = [hosts, assertion_holds_against_an_object] if "office" in sys.argv else [hosts]
+run_steps(*FIRST, *(step(way, kind) for way in [by_shell, by_rest, by_page] for kind in KINDS), invitation_and_tunnel_commands)

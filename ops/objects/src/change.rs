@@ -108,6 +108,7 @@ impl Kind {
                 });
             }
             (Action::Delete | Action::EnsureAbsent, Some(old)) => {
+                self.check_owner(action, Some(&old))?;
                 (self.delete)(&mut site, &old)?;
                 self.check(&before, &site, &Object::default())?;
                 return site.finish(old);
@@ -117,10 +118,24 @@ impl Kind {
             }
         };
         if self.fields.iter().any(|it| change.differs(it.name)) {
+            self.check_owner(action, change.old.as_ref())?;
             (self.write)(&mut site, &mut change)?;
             self.check(&before, &site, &change.new)?;
         }
         site.finish(change.new)
+    }
+
+    /// A repeatable request names a rule by a number, which the router may have given to another rule since.
+    fn check_owner(&self, action: Action, old: Option<&Object>) -> Result<(), String> {
+        let is_repeatable = matches!(action, Action::Put | Action::EnsureAbsent);
+        old.filter(|it| it.is_generated && is_repeatable).map_or(Ok(()), |it| {
+            Err(format!(
+                "{} {} ({}) belongs to another object: change that object, or choose another number",
+                self.noun,
+                it.name,
+                it.one("description").unwrap_or_default()
+            ))
+        })
     }
 
     fn parse_field(&self, name: &str, text: &str) -> Result<(&'static Field, Vec<String>), String> {

@@ -353,6 +353,10 @@ impl Field {
                 values.push(self.parse_value(word, &place)?);
             }
         }
+        // An empty list can mean anyone, so only an empty text clears one.
+        if values.is_empty() && !text.trim().is_empty() {
+            return Err(format!("{}: the text has no value", self.label));
+        }
         let mut seen = HashSet::new();
         values.retain(|it| seen.insert(it.clone()));
         Ok(values)

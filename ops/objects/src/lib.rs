@@ -45,6 +45,8 @@ pub struct Object {
     pub name: String,
     /// The values of each field that has any.
     pub fields: BTreeMap<&'static str, Vec<String>>,
+    /// Whether the object is a rule that another object has written.
+    is_generated: bool,
 }
 
 impl Kind {
@@ -70,7 +72,7 @@ impl Object {
     fn read(entry: &config::Entry, fields: &[Field]) -> Self {
         let object = Self {
             name: entry.name().to_owned(),
-            fields: BTreeMap::new(),
+            ..Self::default()
         };
         fields.iter().fold(object, |object, field| {
             object.with(field.name, field.read(entry))

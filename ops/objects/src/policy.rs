@@ -29,6 +29,20 @@ pub(crate) const NOT_CONDITIONS: [&str; 6] = [
     "dscp",
 ];
 
+/// How the descriptions of the rules begin that objects write.
+const GENERATED: [&str; 10] = [
+    "Block from ",
+    "Block to ",
+    "DNS for ",
+    "Internet access of ",
+    "Networks of ",
+    "No Internet access for ",
+    "Port forward ",
+    "Port of tunnel ",
+    "Traffic between the sites",
+    "Users of tunnel ",
+];
+
 /// The values of some leaves of a rule.
 pub(crate) type Settings = Vec<(&'static Leaf, Vec<String>)>;
 
@@ -55,6 +69,14 @@ pub(crate) fn is_enabled(rule: &Entry) -> bool {
 
 pub(crate) fn denies(rule: &Entry) -> bool {
     !rule.says(&RULE_ACTION, "allow")
+}
+
+/// Whether an object has written `rule`.
+pub(crate) fn is_generated(rule: &Entry) -> bool {
+    let description = rule.value(&DESCRIPTION).unwrap_or_default();
+    let blocked = description.strip_prefix("Block ");
+    GENERATED.iter().any(|it| description.starts_with(it))
+        || blocked.is_some_and(|host| rule.values_with_secrets(&SOURCE).eq([host]))
 }
 
 /// Whether `rule` has no conditions but those called `names`.
@@ -233,6 +255,7 @@ impl Site<'_> {
     /// Gives the rule with this `description` the `wanted` settings, and adds it at their position if there is none.
     /// Without settings, deletes it.
     pub(crate) fn set_rule(&mut self, description: &str, wanted: Option<(usize, Settings)>) {
+        debug_assert!(GENERATED.iter().any(|it| description.starts_with(it)));
         match (self.described_rule(description), wanted) {
             (known, Some((position, settings))) => {
                 let rule = known.unwrap_or_else(|| self.place_rule(position, None));

@@ -117,6 +117,22 @@ fn label(entry: &Entry) -> String {
     words.get(skipped..).unwrap_or_default().join(" ")
 }
 
+/// Passes the addresses of `value` through `rewrite`. A leading `!` or tenant stays.
+fn rewrite_value(value: &str, rewrite: &impl Fn(IpNet) -> Option<IpNet>) -> Option<String> {
+    let (head, text) = value.split_at(value.rfind(['!', '@']).map_or(0, |it| it + 1));
+    let parts = text.split('-').map(|part| {
+        let Some(old) = parse_prefix(part) else {
+            return Some(part.to_owned());
+        };
+        Some(match rewrite(old)? {
+            new if new == old => part.to_owned(),
+            new if part.parse::<IpAddr>().is_ok() => new.addr().to_string(),
+            new => new.to_string(),
+        })
+    });
+    Some(head.to_owned() + &parts.collect::<Option<Vec<_>>>()?.join("-"))
+}
+
 impl Site<'_> {
     /// All blocks, except those of other routers.
     fn entries(&self) -> Vec<Entry> {
@@ -281,42 +297,49 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// Replaces the address or prefix `old` with `new` in every leaf that `is_meant`.
+    /// Replaces the address `old` with `new` in every leaf that `is_meant`.
     pub(crate) fn replace_address(
         &mut self,
         [old, new]: [IpNet; 2],
         is_meant: impl Fn(&Leaf) -> bool,
-    ) {
-        let is_host = new.prefix_len() == new.max_prefix_len();
-        let replace = |value: String| {
-            let (negation, text) = value.split_at(usize::from(value.starts_with('!')));
-            match parse_prefix(text) {
-                Some(it) if it == old && is_host && text.parse::<IpAddr>().is_ok() => {
-                    format!("{negation}{}", new.addr())
-                }
-                Some(it) if it == old => format!("{negation}{new}"),
-                Some(_) | None => value,
-            }
+    ) -> Result<(), String> {
+        self.rewrite_addresses(is_meant, |it| Some(if it == old { new } else { it }))
+    }
+
+    /// Passes each address, prefix and end of a range in the leaves that `is_meant` through `rewrite`. Fails if that has no
+    /// result for one.
+    pub(crate) fn rewrite_addresses(
+        &mut self,
+        is_meant: impl Fn(&Leaf) -> bool,
+        rewrite: impl Fn(IpNet) -> Option<IpNet>,
+    ) -> Result<(), String> {
+        let is_address = |it: &&Leaf| {
+            takes_addresses(it.kind)
+                || matches!(it.kind, Kind::Prefix | Kind::Address | Kind::Source)
         };
         for entry in self.entries() {
-            let is_address = |it: &&Leaf| {
-                takes_addresses(it.kind)
-                    || matches!(it.kind, Kind::Prefix | Kind::Address | Kind::Source)
+            let rewritten = |name: &str, value: &str| {
+                rewrite_value(value, &rewrite).ok_or_else(|| {
+                    format!(
+                        "{} has {name} {value}, which has no place in the new subnet: change that first",
+                        label(&entry)
+                    )
+                })
             };
             for leaf in leaves_of(&entry).filter(|it| is_address(it) && is_meant(it)) {
-                let (before, after): (_, Vec<_>) = (
-                    entry.values(leaf),
-                    entry.values(leaf).into_iter().map(replace).collect(),
-                );
+                let before = entry.values(leaf);
+                let after = before.iter().map(|it| rewritten(leaf.name, it));
+                let after = after.collect::<Result<Vec<_>, _>>()?;
                 if before != after {
                     self.set(&entry, leaf, after);
                 }
             }
             let mut keys = entry.path().branch().keys.iter();
-            if keys.any(|it| matches!(it.kind, Kind::Source) && is_meant(it)) {
-                self.rename(&entry, &[&replace(entry.name().to_owned())]);
+            if let Some(key) = keys.find(|it| matches!(it.kind, Kind::Source) && is_meant(it)) {
+                self.rename(&entry, &[&rewritten(key.name, entry.name())?]);
             }
         }
+        Ok(())
     }
 
     /// Adds the uplink `name` wherever all `others` stand for the Internet. No rule admits traffic from it that way.

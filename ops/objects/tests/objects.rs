@@ -303,10 +303,96 @@ fn faults_are_reported_in_the_words_of_the_form() {
             "Password: the password must have at least 9",
         ),
         ("edit host nobody", "there is no host nobody"),
+        ("put rule 70", "would allow all traffic"),
+        (
+            "add rule |description=all|log=true",
+            "would allow all traffic",
+        ),
+        (
+            "add port-forward a|public-port=1|server=192.0.2.7|allowed-sources= , ",
+            "Allowed sources: the text has no value",
+        ),
     ] {
         let error = execute(&mut config, line).unwrap_err();
         assert!(error.contains(message), "{line}: {error}");
     }
+}
+
+#[test]
+fn repeatable_request_leaves_the_rule_of_another_object_alone() {
+    for mut config in sites() {
+        let before = objects_of(&config, "rule");
+        for (subject, added, _) in OBJECTS.iter().filter(|it| !it.0.starts_with("rule")) {
+            must(&mut config, &format!("add {subject}|{added}"));
+        }
+        must(&mut config, "edit address-set partners|blocked=everywhere");
+        let mut written = objects_of(&config, "rule");
+        written.retain(|new| before.iter().all(|it| it.fields != new.fields));
+        assert!(written.len() > 3);
+        for rule in written {
+            let line = format!("put rule {}|source=192.0.2.9|action=allow", rule.name);
+            let error = execute(&mut config, &line).unwrap_err();
+            assert!(error.contains("belongs to another object"), "{error}");
+        }
+        must(
+            &mut config,
+            "put rule 77|source=192.0.2.9|description=Block telnet",
+        );
+        must(&mut config, "put rule 77|action=drop");
+    }
+}
+
+#[test]
+fn renumbered_network_keeps_its_exceptions() {
+    for mut config in sites() {
+        for line in [
+            "add network lab|vlan=40|address=198.19.40.1/24",
+            "add host tv|mac-address=02:00:00:00:00:07|address=198.19.40.7",
+            "add address-set old|addresses=198.19.40.20-198.19.40.29",
+            "add rule 77|action=drop|source=198.19.40.128/25, !198.19.40.130, 198.19.0.0/20",
+        ] {
+            must(&mut config, line);
+        }
+        let error = execute(&mut config, "edit network lab|address=198.19.41.1/25").unwrap_err();
+        assert!(
+            error.contains("rule 77 has source 198.19.40.128/25"),
+            "{error}"
+        );
+        must(&mut config, "edit network lab|address=198.19.41.1/24");
+        for (subject, name, value) in [
+            ("host tv", "address", "198.19.41.7"),
+            ("address-set old", "addresses", "198.19.41.20-198.19.41.29"),
+            (
+                "rule 77",
+                "source",
+                "198.19.0.0/20, 198.19.41.128/25, !198.19.41.130",
+            ),
+        ] {
+            assert_eq!(field(&config, subject, name), value);
+        }
+    }
+}
+
+#[test]
+fn forward_shows_the_rules_that_also_open_it() {
+    let mut config = config::parse(SETUP).unwrap();
+    for line in [
+        "add address-set partners|addresses=198.51.100.128/25",
+        "add port-forward a|public-port=1|server=192.0.2.7|server-port=22|allowed-sources=198.51.100.1",
+        "add port-forward b|public-port=2|server=192.0.2.7|server-port=22|allowed-sources=partners",
+    ] {
+        must(&mut config, line);
+    }
+    let rule = objects_of(&config, "rule").pop().unwrap().name;
+    assert_eq!(
+        ["a", "b"].map(|it| field(&config, &format!("port-forward {it}"), "access")),
+        [
+            format!("the allowed sources, those of rule {rule}"),
+            "the allowed sources".to_owned()
+        ]
+    );
+    let warnings = format!("{:?}", config.validate().unwrap().warnings());
+    assert!(!warnings.contains("unusable"), "{warnings}");
 }
 
 #[test]

@@ -90,6 +90,7 @@ fn check_policy_tasks(rig: &Rig, leased: &str) -> Result<()> {
         &rig.pair.network.server,
         &rig.guest,
     );
+    run_on_host(lan, "ip link set lan0 address 02:00:00:00:00:50")?;
     for host in [31, 50, 80] {
         run_on_host(lan, &format!("ip address add 192.0.2.{host}/24 dev lan0"))?;
     }
@@ -102,7 +103,7 @@ fn check_policy_tasks(rig: &Rig, leased: &str) -> Result<()> {
     let printing = |source| (guest, source, "192.0.2.31:631");
     let visiting = |source| (internet, source, "203.0.113.1:443");
     expect_flows(
-        &[browsing(guest, leased), browsing(lan, "192.0.2.50")],
+        &[browsing(guest, leased), browsing(lan, "192.0.2.100")],
         &[printing("198.18.30.10"), visiting("198.51.100.7")],
     )?;
 
@@ -119,9 +120,10 @@ fn check_policy_tasks(rig: &Rig, leased: &str) -> Result<()> {
 
     run_task(rig, "Block a host")?;
     expect_flows(
-        &[browsing(lan, "192.0.2.100")],
-        &[browsing(lan, "192.0.2.50")],
+        &[browsing(guest, leased)],
+        &[browsing(lan, "192.0.2.50"), browsing(lan, "192.0.2.100")],
     )?;
+    rig.shell(&["edit host tv blocked false", "commit"])?;
 
     run_task(rig, "Allow one host to one port")?;
     expect_flows(

@@ -1,8 +1,9 @@
 //! A network: an inner network-interface with its tenant, DHCP server, DNS forwarder and access to the Internet.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use config::Entry;
+use config::schema::Leaf;
 use config::schema::delegation::{DELEGATED_SUBNET, SUBNET_ID};
 use config::schema::dhcp::{ADDRESS_POOL, DOMAIN_NAME, END_ADDRESS};
 use config::schema::host_service::{HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
@@ -191,7 +192,7 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         .for_each(|it| site.set_fields(it, KIND.fields, change));
     if let Some(address) = address {
         if change.differs("address") {
-            set_address(site, &network, address, change);
+            set_address(site, &network, address, change)?;
         }
         if change.differs_in(&["address", "dhcp", "dhcp-range", "domain"]) {
             for half in &network.written {
@@ -223,21 +224,36 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
     Ok(())
 }
 
+/// What `prefix` becomes when a network's address changes from `old` to `new`. A part of the subnet keeps its place in it;
+/// `None` if that does not fit.
+fn renumbered(prefix: Ipv4Net, old: Ipv4Net, new: Ipv4Net) -> Option<Ipv4Net> {
+    match prefix {
+        _ if prefix == old.trunc() => Some(new.trunc()),
+        _ if prefix == old.addr().into() => Some(new.addr().into()),
+        _ if !old.contains(&prefix) || new.contains(&prefix) => Some(prefix),
+        _ => {
+            let address = new.network() | (prefix.addr() & old.hostmask());
+            let moved = Ipv4Net::new(address, prefix.prefix_len()).ok();
+            moved.filter(|_| {
+                prefix.addr() & old.hostmask() <= new.hostmask()
+                    && prefix.prefix_len() >= new.prefix_len()
+            })
+        }
+    }
+}
+
 /// Renumbers the network. The nodes' own addresses and the DHCP ranges keep their places in the subnet, if they fit.
-fn set_address(site: &mut Site<'_>, network: &Interface, new: Ipv4Net, change: &mut Change) {
+fn set_address(
+    site: &mut Site<'_>,
+    network: &Interface,
+    new: Ipv4Net,
+    change: &mut Change,
+) -> Result<(), String> {
     let key = new.addr().to_string();
     if let Some((entry, old)) = network.ipv4() {
         let moved = |text: &str| {
-            let offset = text
-                .parse::<Ipv4Addr>()
-                .ok()?
-                .to_bits()
-                .checked_sub(old.network().to_bits())?;
-            let kept = text.parse().ok().filter(|it: &Ipv4Addr| new.contains(it));
-            kept.or(Some(Ipv4Addr::from(
-                new.network().to_bits().checked_add(offset)?,
-            )))
-            .filter(|it| new.contains(it))
+            let address = text.parse::<Ipv4Addr>().ok()?;
+            renumbered(address.into(), old, new).map(|it| it.addr())
         };
         for address in network
             .halves
@@ -260,10 +276,16 @@ fn set_address(site: &mut Site<'_>, network: &Interface, new: Ipv4Net, change: &
                 .filter_map(|(first, last)| Some(format!("{}-{}", moved(first)?, moved(last)?)));
             change.new = std::mem::take(&mut change.new).with("dhcp-range", ranges);
         }
-        site.replace_address([old, new].map(|it| IpNet::V4(it.trunc())), |_| true);
-        site.replace_address([old, new].map(|it| IpAddr::V4(it.addr()).into()), |it| {
-            it.name != PER_NODE_IP_ADDRESS.name
-        });
+        let is_reference =
+            |it: &Leaf| ![PER_NODE_IP_ADDRESS.name, END_ADDRESS.name].contains(&it.name);
+        site.rewrite_addresses(is_reference, |it| match it {
+            IpNet::V4(it) => renumbered(it, old, new).map(IpNet::V4),
+            IpNet::V6(_) => Some(it),
+        })?;
+        site.note(format!(
+            "Rules, reservations and other settings with addresses of {} follow the network.",
+            old.trunc()
+        ));
     }
     for half in &network.written {
         site.set(
@@ -272,6 +294,7 @@ fn set_address(site: &mut Site<'_>, network: &Interface, new: Ipv4Net, change: &
             [new.prefix_len()],
         );
     }
+    Ok(())
 }
 
 fn set_dhcp_server(site: &mut Site<'_>, server: &Entry, address: Ipv4Net, network: &Object) {

@@ -22,7 +22,7 @@ use config::schema::service_route::{DNAT_ADDRESS, DNAT_PORT, SERVICE_NAME, SERVI
 
 use crate::change::Change;
 use crate::field::{DESCRIPTION_FIELD, NAME_FIELD, parse_leaf};
-use crate::policy::{Exit, denies, words};
+use crate::policy::{Exit, denies, is_enabled, words};
 use crate::site::names;
 use crate::topology::{ALL_IPV4, parse_prefix};
 use crate::{Field, Kind, Object, Site};
@@ -194,9 +194,18 @@ fn with_rules(site: &Site<'_>, mut all: Vec<Forward>) -> Vec<Forward> {
             "public" => "anyone",
             _ => "what firewall rules allow",
         };
+        // A rule sees only the server's address and port, so it opens each forward that leads there.
+        let others = matching.iter().filter(|rule| {
+            !sources.is_empty()
+                && it.rule.as_ref().map(Entry::name) != Some(rule.name())
+                && is_enabled(rule)
+                && rule.values(&SOURCE).iter().any(|it| !sources.contains(it))
+        });
+        let mut access = words([access]);
+        access.extend(others.map(|rule| format!("those of rule {}", rule.name())));
         it.object = std::mem::take(&mut it.object)
             .with(SOURCES, sources)
-            .with("access", [access]);
+            .with("access", access);
     }
     all
 }

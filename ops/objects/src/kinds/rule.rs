@@ -10,7 +10,7 @@ use config::schema::host::HOST;
 
 use crate::change::{Action, Change};
 use crate::field::parse_leaf;
-use crate::policy::{ROUTER, number_of, words};
+use crate::policy::{ROUTER, has_only_conditions, is_generated, number_of, words};
 use crate::site::names;
 use crate::topology::{parse_prefix, subnets_of};
 use crate::{Field, Kind, Object, Site};
@@ -43,13 +43,24 @@ pub(super) static KIND: Kind = Kind {
         Field::stored("Priority", &RULE_PRIORITY).rare().help("On a shaped uplink."),
         Field::stored("DSCP", &RULE_DSCP).rare(),
     ],
-    list: |site| site.rules().iter().map(|it| Object::read(it, KIND.fields)).collect(),
+    list: |site| site.rules().iter().map(read).collect(),
     write,
     delete: |site, object| {
         site.delete(&site.rule(&object.name));
         Ok(())
     },
 };
+
+fn read(rule: &Entry) -> Object {
+    Object {
+        is_generated: is_generated(rule),
+        ..Object::read(rule, KIND.fields)
+    }
+}
+
+fn allows_everything(rule: &Entry) -> bool {
+    rule.exists() && rule.says(&RULE_ACTION, "allow") && has_only_conditions(rule, &[])
+}
 
 fn interfaces(site: &Site<'_>) -> Vec<String> {
     let uplinks = Some(site.uplink_names())
@@ -120,6 +131,7 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         site.rule(&change.new.name),
         change.new.one("action") == Some("allow"),
     );
+    let allowed_everything = allows_everything(&own);
     let rule = match change.new.one("position") {
         Some(_) if change.action == Action::Put => {
             return Err(
@@ -158,5 +170,8 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         );
     }
     site.set_fields(&rule, KIND.fields, change);
+    if allows_everything(&site.reread(&rule)) && !allowed_everything {
+        return Err("a rule without conditions would allow all traffic, also from the Internet: give it a network or an address".to_owned());
+    }
     Ok(())
 }

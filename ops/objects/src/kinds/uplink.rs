@@ -211,7 +211,7 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         site.set(&shaping, &DOWNLOAD_RATE, new.all("download-rate"));
     }
     if change.differs_in(&["address", "gateway"]) {
-        set_address(site, &uplink, change);
+        set_address(site, &uplink, change)?;
     }
     set_routes(site, &uplink, change)
 }
@@ -239,7 +239,7 @@ fn add_interface(site: &mut Site<'_>, new: &Object) -> Result<(), String> {
     Ok(())
 }
 
-fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) {
+fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) -> Result<(), String> {
     let (old, new) = (uplink.ipv4(), fixed_address(&change.new));
     let key = new.map_or_default(|it| it.addr().to_string());
     for half in &uplink.halves {
@@ -264,7 +264,7 @@ fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) {
         }
     }
     if let Some(((_, old), new)) = old.zip(new) {
-        site.replace_address([old, new].map(|it| IpAddr::V4(it.addr()).into()), |_| true);
+        site.replace_address([old, new].map(|it| IpAddr::V4(it.addr()).into()), |_| true)?;
     }
     let gateway = |it: &Object| {
         it.one("gateway")?
@@ -281,7 +281,7 @@ fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) {
     {
         site.replace_address(gateways.into(), |it| {
             [GATEWAY_IP.name, STATIC_NEXT_HOP.name].contains(&it.name)
-        });
+        })?;
     }
     let has_name = |it: &Entry| {
         it.value(&PUBLIC_ADDRESS)
@@ -300,6 +300,7 @@ fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) {
             ));
         }
     }
+    Ok(())
 }
 
 /// Routes the Internet through `uplink` as the site does for its others: by services, or else by default routes. `uplink`

@@ -47,7 +47,7 @@ pub(super) static KIND: Kind = Kind {
             .help("A new name adds a tunnel.")
             .suggest(|site| names(&site.router().all(&TUNNEL))),
         Field::shown("address", "Address"),
-        Field::typed("networks", "Networks", &ALLOWED_NETWORK).rare().listed().help("The only prefixes that this user may reach; by default what the tunnel's rules allow."),
+        Field::typed("networks", "Networks", &ALLOWED_NETWORK).rare().listed().help("The only prefixes that this user may reach; by default what the tunnel's rules allow, or the LAN if it has none."),
         Field::stored("Enabled", &WIREGUARD_PEER_ENABLED).rare().listed(),
         Field::stored("Public key", &WIREGUARD_PUBLIC_KEY).rare().help("Of a device that has its own key; by default the router makes one."),
         SUBNET_FIELD.transient(),

@@ -74,7 +74,7 @@ pub(super) fn add_reservations(authority: &mut Block, findings: &mut Findings) {
     }
     for (_, host) in hosts.iter().filter(|it| !served.contains(&it.0)) {
         let reason = "no DHCP server has this address in its subnet";
-        let next_step = "choose an IPv4 address of such a subnet, or leave the line out";
+        let next_step = "choose an IPv4 address of such a subnet, turn on DHCP for its network, or reserve none";
         findings.error(host.leaf_problem(&HOST_RESERVATION, reason, next_step));
     }
 }

@@ -229,7 +229,7 @@ fn check_port_range_overlaps(
                 PublicAddress::Lease { interface, .. } => interface.to_owned(),
             };
             let reason = format!(
-                "{} forwards {ports} of {address} already",
+                "{} forwards {ports} of {address} too",
                 describe_entry(other)
             );
             let next_step = "give the two forwards different ports or addresses";

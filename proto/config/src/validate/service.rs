@@ -12,15 +12,19 @@ use crate::schema::authority::{
     PROTOCOL_AND_PORTS, PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS,
     SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE, START_PORT, TENANT,
 };
+use crate::schema::firewall::{DESTINATION, FIREWALL, RULE, RULE_ACTION, RuleAction};
+use crate::schema::router::ROUTER;
+use crate::schema::service_route::{DNAT_ADDRESS, SERVICE_NAME, SERVICE_ROUTE};
 use crate::text::parse_prefix;
 use crate::valid::{AccessSource, DefaultAccess, Permission, TransportProtocol};
 
 pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     let policies: BTreeSet<&str> = authority.blocks(&SERVICE_POLICY).map(Block::key).collect();
+    let opened = forwards_named_by_rules(authority);
     for service in authority.blocks(&SERVICE) {
         check_transports(service, findings);
-        check_service_access_policies(service, &tenants, findings);
+        check_service_access_policies(service, &tenants, opened.contains(service.key()), findings);
         if !service.has(&SERVICE_ADDRESS)
             && !service.has(&crate::schema::authority::PORT_FORWARD_INTERFACE)
         {
@@ -129,9 +133,30 @@ pub(super) fn is_deny_only_service(service: &Block) -> bool {
             .all(|it| it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Deny))
 }
 
+/// The services whose server is the destination of an `allow` rule, which can open a private port forward.
+fn forwards_named_by_rules(authority: &Block) -> BTreeSet<&str> {
+    let rules = authority.child_or_self(&FIREWALL).blocks(&RULE);
+    let servers: BTreeSet<_> = rules
+        .filter(|it| it.get_if_valid(&RULE_ACTION) == Some(RuleAction::Allow))
+        .flat_map(|it| it.value_texts(&DESTINATION))
+        .collect();
+    let routes = authority
+        .blocks(&ROUTER)
+        .flat_map(|it| it.blocks(&SERVICE_ROUTE));
+    routes
+        .filter(|route| {
+            route
+                .value_texts(&DNAT_ADDRESS)
+                .any(|it| servers.contains(it))
+        })
+        .flat_map(|it| it.value_texts(&SERVICE_NAME))
+        .collect()
+}
+
 fn check_service_access_policies(
     service: &Block,
     tenants: &BTreeSet<&str>,
+    is_opened_by_rule: bool,
     findings: &mut Findings,
 ) {
     let allows_any = check_access_sources(service, tenants, findings);
@@ -142,7 +167,7 @@ fn check_service_access_policies(
     if scope == Some(DefaultAccess::Public) && allows_any {
         check_public_internet_service(service, findings);
     }
-    let private = scope == Some(DefaultAccess::Private);
+    let private = scope == Some(DefaultAccess::Private) && !is_opened_by_rule;
     if private && !allows_any && !is_deny_only_service(service) && service.is_true(&SERVICE_ENABLED)
     {
         let reason = "it is private and no access-policy allows any source, so it is unusable";
