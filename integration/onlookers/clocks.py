@@ -1,6 +1,7 @@
 """websocket-api.md 14, the cases that take another clock than the machine's."""
 
 import asyncio
+import http.client
 import time
 from asyncio import sleep, to_thread
 from pathlib import Path
@@ -21,11 +22,15 @@ async def c25_a_day_without_a_message_costs_nothing():
     try:
         talk, gone = await Talk.session(MARKS, node="hasty"), await Talk.session(node="hasty")
         gone.drop()
+        other = http.client.HTTPSConnection(lab.HERE, lab.PORT, context=lab.TLS, timeout=30)
         for _ in range(24 * 60 * 2):
             order("leap witness")
             # Only control frames pass. The second comes behind the leap, wherever the first one came.
             for _ in range(2):
                 await asyncio.wait_for(await talk.ws.ping(), 30)
+            # The web process keeps the machine's clock. A request that it passes on stands in for its heartbeat.
+            other.request("GET", "/api/v1/ha", headers={"Authorization": "Bearer anybody"})
+            other.getresponse().read()
         talk.drop()
         assert await gone.refused("hasty") == UNKNOWN
         _, it = await talk.recovered("hasty")

@@ -78,7 +78,7 @@ impl WebBackend for PendingClockSteps {
             peer_name: None,
             allowed_origins: Vec::new(),
             extra_listen_addresses: Vec::new(),
-            max_requests_per_second: 1,
+            max_requests_per_second: 10_000,
             prometheus_enabled: false,
             offers_openid: false,
             certificates: ops::web::CertificateSettings::default(),
