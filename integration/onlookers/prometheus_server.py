@@ -80,11 +80,12 @@ def dashboard_queries_return_data() -> None:
 
 def rules_select_existing_series() -> None:
     subprocess.run(["promtool", "check", "rules", "--lint-fatal", RULES], check=True)
-    for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"][1:]:
+    for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]:
         # Without its threshold, each condition matches a healthy pair.
         expression = re.sub(r" (==|>) ", r" \1 bool ", rule["expr"]).replace("unless", "and")
         results = until(expression, lambda expression=expression: query(expression))
-        assert set(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"])) <= set(results[0]), rule
+        summary = "" if "record" in rule else rule["annotations"]["summary"]
+        assert set(re.findall(r"\$labels\.(\w+)", summary)) <= set(results[0]), rule
 
 
 def alerts() -> set[tuple[str, str]]:
