@@ -15,7 +15,17 @@ from pathlib import Path
 
 import certificates
 import lab
-from browser import add, commit, fill, log_in, open_page, press, run_steps, section, visit
+from browser import (
+    add,
+    commit,
+    fill,
+    log_in,
+    open_page,
+    press,
+    run_steps,
+    section,
+    visit,
+)
 from playwright.sync_api import expect
 
 ACCESS, BASE = "authority access-management", "dc=example,dc=org"

@@ -3,6 +3,7 @@
 import os
 import re
 import secrets
+import shlex
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -76,7 +77,7 @@ def by_page(page, action, kind, name, fields):
 
 
 def lease(host):
-    done = subprocess.run([*host, *"busybox udhcpc -i lan0 -f -q -n -t 2 -T 1 -s /bin/true".split()], capture_output=True, text=True, check=False)
+    done = subprocess.run([*host, *shlex.split("busybox udhcpc -i lan0 -f -q -n -t 2 -T 1 -s /bin/true")], capture_output=True, text=True, check=False)
     return "".join(re.findall(r"lease of (\S+)", done.stderr))
 
 
@@ -124,11 +125,11 @@ def host(change):
 
 def dns_name(change):
     def resolves_to(wanted):
-        command = "dig +short +time=1 +tries=1 @192.0.2.1 nas.example".split()
+        command = shlex.split("dig +short +time=1 +tries=1 @192.0.2.1 nas.example")
         lab.until("the name", lambda: re.findall(r"(?m)^[\d.]+$", subprocess.run(command, capture_output=True, text=True, check=False).stdout) == wanted)
 
     for action, addresses in [("add", ["192.0.2.7"]), ("edit", ["192.0.2.8"]), ("remove", [])]:
-        change(action, "dns-name", "nas.example", {"address": it for it in addresses})
+        change(action, "dns-name", "nas.example", {"address": addresses[0]} if addresses else {})
         resolves_to(addresses)
 
 

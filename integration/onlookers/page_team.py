@@ -1,6 +1,7 @@
 """The page with several users: live screens, conflicts, roles, a login that expires, and a failover during a commit."""
 
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -102,7 +103,7 @@ def readers_see_no_refused_control(page):
 def set_from_a_url(page):
     Path("lists").mkdir()
     Path("lists/unwanted.txt").write_text("203.0.113.66\n")
-    subprocess.run([*SERVER, *"ip address add 203.0.113.66/24 dev wan0".split()], check=True)
+    subprocess.run([*SERVER, *shlex.split("ip address add 203.0.113.66/24 dev wan0")], check=True)
     server = subprocess.Popen([*SERVER, sys.executable, "-m", "http.server", "-d", "lists", "8000"], stderr=subprocess.DEVNULL)
     try:
         lab.edit(f"{ROUTER} routing default-instance static-route 0.0.0.0/0 1 next-hop {SERVER_IP}")
@@ -134,8 +135,8 @@ def ipv6_address(page):
     added.get_by_label("prefix-length (bits)").fill("64")
     close(page)
     commit(page)
-    subprocess.run([*GUEST, *"ip address add 2001:db8:30::9/64 dev lan0 nodad".split()], check=True)
-    lab.until("the IPv6 address", lambda: subprocess.run([*GUEST, *"ping -c 1 -W 1 2001:db8:30::1".split()], capture_output=True, check=False).returncode == 0)
+    subprocess.run([*GUEST, *shlex.split("ip address add 2001:db8:30::9/64 dev lan0 nodad")], check=True)
+    lab.until("the IPv6 address", lambda: subprocess.run([*GUEST, *shlex.split("ping -c 1 -W 1 2001:db8:30::1")], capture_output=True, check=False).returncode == 0)
 
 
 def pppoe_uplink_and_its_alarm(page):
