@@ -113,6 +113,25 @@ def port_forward(change):
     lab.until("no forward", lambda: not source_seen(SERVER, WAN_IP, 2281))
 
 
+def set_opens_only_its_own_forward(page):
+    change, before = partial(by_shell, page), configuration()
+    server = {"server": LAN_IP, "server-port": "8080"}
+    added = [
+        ("address-set", "partners", {"addresses": SERVER_IP}),
+        ("port-forward", "one", {"public-port": "2282", **server, "allowed-sources": "198.51.100.77"}),
+        ("port-forward", "other", {"public-port": "2283", **server, "allowed-sources": "partners"}),
+    ]
+    for kind, name, fields in added:
+        change("add", kind, name, fields)
+    run(SERVER, f"ip route add {LAN_IP} via {WAN_IP}")
+    lab.until("the forward", lambda: source_seen(SERVER, WAN_IP, 2283) == SERVER_IP)
+    assert not source_seen(SERVER, WAN_IP, 2282) and not source_seen(SERVER, LAN_IP)
+    run(SERVER, f"ip route del {LAN_IP}")
+    for kind, name, _ in reversed(added):
+        change("remove", kind, name, {})
+    assert configuration() == before
+
+
 def host(change):
     mac = re.search(r"ether (\S+)", run(LAN, "ip link show lan0"))[1]
     change("add", "host", "desk", {"mac-address": mac, "address": "192.0.2.77"})
@@ -197,4 +216,4 @@ def invitation_and_tunnel_commands(_page):
 
 KINDS = [network, uplink, port_forward, host, dns_name, vpn_user]
 FIRST = [hosts, assertion_holds_against_an_object] if "office" in sys.argv else [hosts]
-run_steps(*FIRST, *(step(way, kind) for way in [by_shell, by_rest, by_page] for kind in KINDS), invitation_and_tunnel_commands)
+run_steps(*FIRST, set_opens_only_its_own_forward, *(step(way, kind) for way in [by_shell, by_rest, by_page] for kind in KINDS), invitation_and_tunnel_commands)

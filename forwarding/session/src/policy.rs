@@ -351,7 +351,7 @@ impl Policy {
         rule: &'a NatRule<RedirectAction>,
         flow: &Flow<'a>,
     ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
-        Refusal::check(self.firewall.evaluate(flow, flow.key.dst).deciding)?;
+        Refusal::check(self.firewall.evaluate(flow, flow.key.dst, None).deciding)?;
         Ok(AllowVerdict {
             service: &REDIRECT_PSEUDO_SERVICE_NAME,
             tenant: flow.tenant,
@@ -389,7 +389,10 @@ impl Policy {
         bypass: Option<DropReason>,
         is_for_internet: impl Fn() -> bool,
     ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
-        let rules = self.firewall.evaluate(flow, arrival);
+        let delivering = service.filter(|_| bypass.is_none());
+        let rules = self
+            .firewall
+            .evaluate(flow, arrival, delivering.map(|it| &it.service.name));
         let (firewall_rule, key) = (rules.deciding, &flow.key);
         Refusal::check(firewall_rule)?;
         if firewall_rule.is_some() || self.has_denials() {
@@ -404,7 +407,7 @@ impl Policy {
             });
             refusal.map_or(Ok(()), Err)?;
         }
-        let routing = service.filter(|_| bypass.is_none()).map(|it| it.route);
+        let routing = delivering.map(|it| it.route);
         let service = service.map(|it| it.service);
         let allowing_rule = if let Some(allowing_rule) = firewall_rule {
             &allowing_rule.label

@@ -292,7 +292,7 @@ impl<'a> ForwardingDecider<'a> {
     ) -> Result<MatchedRules<'a>, Refusal<'a>> {
         self.check_no_stale_address(key)?;
         let flow = self.flow_to_router(interface, key);
-        let rules = self.policy().firewall().evaluate(&flow, key.dst);
+        let rules = self.policy().firewall().evaluate(&flow, key.dst, None);
         Refusal::check(rules.deciding)?;
         let is_opened = rules.deciding.is_some_and(|it| {
             default != Err(DropReason::HostServiceDenied) || it.named.has_router_address(key.dst.ip)

@@ -217,7 +217,7 @@ mod tests {
         };
         compiler
             .compile_rules(&firewall.rules)
-            .first_match(&flow)
+            .first_match(&flow, None)
             .is_some()
     }
 

@@ -200,7 +200,7 @@ impl<'a> FirewallCompiler<'a> {
                 RateLimitScope::Rule => RateLimit::for_all_sources,
                 RateLimitScope::Source => RateLimit::per_source,
             });
-        let definition = format!("{:?}", from.conditions);
+        let definition = format!("{:?}", (&from.conditions, &from.service));
         let mut conditions = self.flow_match(&from.conditions);
         let admits = action == to::Action::Allow && limit.is_none();
         // Only a rule that admits flows is narrowed: a denial or a limit covers both families.
@@ -215,6 +215,7 @@ impl<'a> FirewallCompiler<'a> {
             .fail_closed(&from.conditions, &mut conditions, admits);
         to::FirewallRule {
             named: self.named_destinations(&from.conditions),
+            service: from.service.clone(),
             logs_matches: from.log,
             marking: from.marking,
             new_session_rate_limit: limit.map(Arc::new),

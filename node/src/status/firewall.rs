@@ -118,6 +118,7 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
             RateLimitScope::Source => format!("rate-limit {rate}/s per source"),
         });
     let limited_label = rule.max_new_sessions_per_second.and(label);
+    let service = rule.service.as_ref().map(|it| format!("service {it}"));
     let log = rule.log.then(|| "log".to_owned());
     let priority =
         Some(rule.marking.priority()).filter(|it| *it != types::shaping::Priority::Normal);
@@ -127,7 +128,10 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     FirewallEntry {
         hits: label.map(|it| hits.rule_hits(it)),
         rate_limited: limited_label.map(|it| hits.rate_limit_drops(it)),
-        options: [log, limit, priority, dscp].into_iter().flatten().collect(),
+        options: [service, log, limit, priority, dscp]
+            .into_iter()
+            .flatten()
+            .collect(),
         description: rule.description.clone(),
         ..with_conditions(base, &rule.conditions)
     }

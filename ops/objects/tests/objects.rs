@@ -374,7 +374,7 @@ fn renumbered_network_keeps_its_exceptions() {
 }
 
 #[test]
-fn forward_shows_the_rules_that_also_open_it() {
+fn rule_of_a_forward_names_it_and_other_rules_that_open_it_are_shown() {
     let mut config = config::parse(SETUP).unwrap();
     for line in [
         "add address-set partners|addresses=198.51.100.128/25",
@@ -383,13 +383,21 @@ fn forward_shows_the_rules_that_also_open_it() {
     ] {
         must(&mut config, line);
     }
-    let rule = objects_of(&config, "rule").pop().unwrap().name;
     assert_eq!(
-        ["a", "b"].map(|it| field(&config, &format!("port-forward {it}"), "access")),
-        [
-            format!("the allowed sources, those of rule {rule}"),
-            "the allowed sources".to_owned()
-        ]
+        objects_of(&config, "rule").pop().unwrap().all("service"),
+        ["b"]
+    );
+    assert_eq!(
+        field(&config, "port-forward a", "access"),
+        "the allowed sources"
+    );
+    must(
+        &mut config,
+        "add rule 7|source=198.51.100.2|destination=192.0.2.7|destination-port=22",
+    );
+    assert_eq!(
+        field(&config, "port-forward a", "access"),
+        "the allowed sources, those of rule 7"
     );
     let warnings = format!("{:?}", config.validate().unwrap().warnings());
     assert!(!warnings.contains("unusable"), "{warnings}");

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use types::shaping::Marking;
-use types::{DropReason, Endpoint, FlowKey};
+use types::{DropReason, Endpoint, FlowKey, Name};
 
 use super::flow_match::{FieldCondition, Flow, FlowMatch};
 use super::ranges::{RangeSet, address_key, match_values_of_protocol};
@@ -33,6 +33,8 @@ pub struct FirewallRule {
     pub label: RuleLabel,
     /// The conditions that a flow must meet for the rule to match.
     pub conditions: FlowMatch,
+    /// The service that must deliver the flow, as a further condition.
+    pub service: Option<Name>,
     /// What the rule does with a matching flow.
     pub action: Action,
     /// Whether each match of the rule is logged.
@@ -115,6 +117,7 @@ impl FirewallRule {
             number,
             label: RuleLabel::new(definition, text, action == Action::Allow),
             conditions,
+            service: None,
             action,
             logs_matches: false,
             new_session_rate_limit: None,
@@ -164,17 +167,22 @@ impl Firewall {
         &self.rules
     }
 
-    /// The first firewall rule that matches `flow`, except for rate limits without a marking.
-    pub fn first_match(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
+    /// The first firewall rule that matches `flow` of `service`, except for rate limits without a marking.
+    pub fn first_match(&self, flow: &Flow<'_>, service: Option<&Name>) -> Option<&FirewallRule> {
         let counts = |it: &FirewallRule| !it.is_rate_limit() || it.marking != Marking::default();
-        self.find(flow, counts).map(|(_, rule)| rule)
+        self.find(flow, service, counts).map(|(_, rule)| rule)
     }
 
-    /// The rules that apply to `flow`, whose destination was `arrival` before NAT.
+    /// The rules that apply to `flow`, which `service` delivers and whose destination was `arrival` before NAT.
     #[inline]
-    pub fn evaluate(&self, flow: &Flow<'_>, arrival: Endpoint) -> MatchedRules<'_> {
+    pub fn evaluate(
+        &self,
+        flow: &Flow<'_>,
+        arrival: Endpoint,
+        service: Option<&Name>,
+    ) -> MatchedRules<'_> {
         let limiting = Cell::new(None);
-        let mut first = self.find(flow, |rule| {
+        let mut first = self.find(flow, service, |rule| {
             if rule.is_rate_limit() && limiting.get().is_none() {
                 limiting.set(Some(rule));
             }
@@ -185,7 +193,7 @@ impl Firewall {
             let views = [arrival, Endpoint::new(server.ip, arrival.port)];
             for (view, dst) in views.into_iter().enumerate() {
                 let key = FlowKey { dst, ..flow.key };
-                let found = self.find(&Flow { key, ..*flow }, |it| {
+                let found = self.find(&Flow { key, ..*flow }, service, |it| {
                     it.public_views().get(view) == Some(&true) && !it.excludes(server)
                 });
                 first = first.into_iter().chain(found).min_by_key(|it| it.0);
@@ -202,11 +210,14 @@ impl Firewall {
     fn find<'a>(
         &'a self,
         flow: &Flow<'_>,
+        service: Option<&Name>,
         accept: impl Fn(&'a FirewallRule) -> bool,
     ) -> Option<(usize, &'a FirewallRule)> {
         self.index.find(flow, |position| {
             let rule = self.rules.get(position)?;
-            (rule.conditions.matches(flow) && accept(rule)).then_some((position, rule))
+            let has_service = rule.service.as_ref().is_none_or(|it| Some(it) == service);
+            (has_service && rule.conditions.matches(flow) && accept(rule))
+                .then_some((position, rule))
         })
     }
 
@@ -306,7 +317,7 @@ mod tests {
                     .find(|it| it.conditions.matches(&flow));
                 let scanned = scanned.map(|it| it.number);
                 assert_eq!(
-                    firewall.first_match(&flow).map(|it| it.number),
+                    firewall.first_match(&flow, None).map(|it| it.number),
                     scanned,
                     "{seed}"
                 );

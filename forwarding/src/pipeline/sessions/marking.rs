@@ -66,5 +66,10 @@ fn marking_of_matching_rule(env: &BatchEnv, session: &Session) -> Option<Marking
             facts,
         }
     };
-    Some(policy.firewall().first_match(&flow)?.marking)
+    Some(
+        policy
+            .firewall()
+            .first_match(&flow, Some(session.service()))?
+            .marking,
+    )
 }

@@ -12,7 +12,13 @@ use super::target::DeliveryTarget;
 
 /// What decides a routed flow besides the firewall rules: its target, the key of its egress interface, its denials and
 /// whether it is allowed by default.
-type Treatment = (DeliveryTarget, u128, Option<usize>, bool);
+type Treatment<'a> = (
+    DeliveryTarget,
+    u128,
+    Option<&'a types::Name>,
+    Option<usize>,
+    bool,
+);
 
 /// The flows that `old` and `new` route or admit differently, and those that match a rule which they do not share.
 pub(super) fn changed_scope(
@@ -28,7 +34,7 @@ pub(super) fn changed_scope(
 }
 
 fn rerouted_flows(diagrams: &mut DecisionDiagrams, sides: [&Reachability<'_>; 2]) -> Node {
-    let mut treatments = BTreeMap::<Treatment, [Vec<Node>; 2]>::new();
+    let mut treatments = BTreeMap::<Treatment<'_>, [Vec<Node>; 2]>::new();
     let mut denial_lists = BTreeMap::<Vec<DenialEffect<'_>>, usize>::new();
     for (side, reach) in sides.into_iter().enumerate() {
         let mut known = BTreeMap::new();
@@ -43,10 +49,14 @@ fn rerouted_flows(diagrams: &mut DecisionDiagrams, sides: [&Reachability<'_>; 2]
                 })
             });
             let egress = reach.conditions.interfaces.of(outcome.egress);
+            let service = outcome
+                .named_service
+                .and_then(|it| reach.firewall.0.get(it)?.rule.service.as_ref());
             let allowed = diagrams.restrict(region.flows, outcome.allowed_by_default);
             let others = diagrams.without(region.flows, outcome.allowed_by_default);
             for (is_allowed, flows) in [(true, allowed), (false, others)] {
-                let parts = treatments.entry((outcome.target, egress, denials, is_allowed));
+                let parts =
+                    treatments.entry((outcome.target, egress, service, denials, is_allowed));
                 if let Some(parts) = parts.or_default().get_mut(side) {
                     parts.push(flows);
                 }
@@ -107,6 +117,7 @@ fn decide_alike(diagrams: &mut DecisionDiagrams, old: &RuleFlows<'_>, new: &Rule
     let [old_own, new_own] =
         [before, after].map(|it| order.positions_of_any(&it.named.router_addresses));
     old.matching == new.matching
+        && before.service == after.service
         && before.action == after.action
         && before.is_rate_limit() == after.is_rate_limit()
         && before.public_views() == after.public_views()

@@ -271,14 +271,17 @@ impl FirewallFlows<'_> {
 }
 
 impl RuleFlows<'_> {
-    /// Whether this rule has a condition on an interface or an address that `other` lacks.
+    /// Whether this rule has a condition on an interface, an address or the service that `other` lacks.
     fn restricts_other_field(&self, other: &Self) -> bool {
-        let [own, other] = [self, other].map(|it| {
+        let [own, other_fields] = [self, other].map(|it| {
             let it = &it.rule.conditions;
             [&it.ingress, &it.egress, &it.source, &it.destination]
                 .map(FieldCondition::is_unrestricted)
         });
-        own.into_iter().zip(other).any(|it| it == (false, true))
+        own.into_iter()
+            .zip(other_fields)
+            .any(|it| it == (false, true))
+            || self.rule.service.is_some() && other.rule.service.is_none()
     }
 
     /// Whether this rule lists sources or destinations where `other` lists none.

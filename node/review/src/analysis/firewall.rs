@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use session::policy::{Action, FirewallRule};
+use types::Name;
 
 use super::conditions::Conditions;
 use super::diagram::{DecisionDiagrams, Node};
@@ -21,6 +22,8 @@ pub(super) struct RuleFlows<'a> {
     pub(super) matching: Node,
     /// The flows to the addresses that the rule's destination excludes.
     excluded: Node,
+    /// The [`RoutingOutcome::named_service`] of the rule's service.
+    service: Option<usize>,
 }
 
 /// Diagrams that map flows to their first matching rule. They hold only the rules that some flows need.
@@ -31,6 +34,8 @@ pub(super) struct FirstMatches {
     public: [Node; 2],
     /// The positions of the rules that have a public view and exclude some server.
     with_exclusions: Vec<usize>,
+    /// The positions of the rules that name a service, by its [`RoutingOutcome::named_service`].
+    by_service: BTreeMap<usize, Vec<usize>>,
 }
 
 /// The flows that a question concerns.
@@ -106,17 +111,30 @@ impl RuleFlows<'_> {
     }
 }
 
+/// The services that rules name, each with the position of one such rule.
+pub(super) fn named_services(rules: &[FirewallRule]) -> BTreeMap<&Name, usize> {
+    let named = rules.iter().zip(0..);
+    named
+        .filter_map(|(it, position)| Some((it.service.as_ref()?, position)))
+        .collect()
+}
+
 impl<'a> FirewallFlows<'a> {
     pub(super) fn new(
         rules: &'a [FirewallRule],
         conditions: &Conditions<'a>,
         diagrams: &mut DecisionDiagrams,
     ) -> Self {
+        let services = named_services(rules);
         let flows = |rule: &'a FirewallRule| {
             let excluded = &rule.conditions.destination.exclude;
             let excluded = diagrams.addresses.positions_of_any(excluded);
             RuleFlows {
                 rule,
+                service: rule
+                    .service
+                    .as_ref()
+                    .and_then(|it| services.get(it).copied()),
                 excluded: diagrams.select_stored(Field::Destination, &excluded, Node::ALL),
                 matching: conditions.matching(diagrams, &rule.conditions),
             }
@@ -132,10 +150,14 @@ impl<'a> FirewallFlows<'a> {
         public: Node,
     ) -> FirstMatches {
         let (mut all, mut by_view) = (Vec::new(), [Vec::new(), Vec::new()]);
-        let mut with_exclusions = Vec::new();
+        let (mut with_exclusions, mut by_service) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         diagrams.try_spend(self.0.len());
         let deciding = self.0.iter().enumerate();
         for (position, it) in deciding.filter(|(_, it)| !it.rule.is_rate_limit()) {
+            if let Some(service) = it.service {
+                by_service.entry(service).or_default().push(position);
+                continue;
+            }
             if diagrams.overlaps(it.matching, translated) {
                 all.push(diagrams.restrict(it.leaf(position), it.matching));
             }
@@ -155,6 +177,7 @@ impl<'a> FirewallFlows<'a> {
             translated: diagrams.union(&all),
             public: by_view.map(|it| diagrams.union(&it)),
             with_exclusions,
+            by_service,
         }
     }
 
@@ -163,10 +186,15 @@ impl<'a> FirewallFlows<'a> {
         &self,
         diagrams: &mut DecisionDiagrams,
         matches: &FirstMatches,
-        (target, egress): (DeliveryTarget, u128),
+        (outcome, egress): (&RoutingOutcome, u128),
         flows: Node,
     ) -> Node {
+        let target = outcome.target;
         let mut parts = vec![target.before_nat(diagrams, matches.translated)];
+        let of_service = outcome
+            .named_service
+            .and_then(|it| matches.by_service.get(&it));
+        let mut single_rules = of_service.cloned().unwrap_or_default();
         if target.is_forwarded() {
             let [by_public_address, by_public_port] = matches.public;
             let address = target.translation().0;
@@ -174,11 +202,12 @@ impl<'a> FirewallFlows<'a> {
                 by_public_address,
                 address.before_nat(diagrams, by_public_port),
             ]);
-            for &position in &matches.with_exclusions {
-                if let Some(rule) = self.0.get(position).filter(|_| diagrams.try_spend(8)) {
-                    let matching = rule.flows_to(diagrams, target);
-                    parts.push(diagrams.restrict(rule.leaf(position), matching));
-                }
+            single_rules.extend(&matches.with_exclusions);
+        }
+        for position in single_rules {
+            if let Some(rule) = self.0.get(position).filter(|_| diagrams.try_spend(8)) {
+                let matching = rule.flows_to(diagrams, target);
+                parts.push(diagrams.restrict(rule.leaf(position), matching));
             }
         }
         // The senders are left out: they would be copied for each rule.
@@ -226,7 +255,7 @@ impl Reachability<'_> {
         let matches = self.firewall.first_matches(diagrams, translated, public);
         let decide = |Region { outcome, flows }| {
             let egress = self.conditions.interfaces.of(outcome.egress);
-            let path = (outcome.target, egress);
+            let path = (&outcome, egress);
             let rules = self
                 .firewall
                 .first_match_on_path(diagrams, &matches, path, flows);
@@ -266,6 +295,9 @@ impl DecidedRegion {
         diagrams: &mut DecisionDiagrams,
         rule: &RuleFlows<'_>,
     ) -> Node {
+        if rule.service.is_some() && rule.service != self.outcome.named_service {
+            return Node::NO_FLOWS;
+        }
         let matching = rule.flows_to(diagrams, self.outcome.target);
         self.flows_in(diagrams, matching)
     }

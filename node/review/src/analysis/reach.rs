@@ -17,7 +17,7 @@ use super::denials::{DenialListId, DenialLists};
 use super::diagram::{DecisionDiagrams, Node};
 use super::fields::{Field, lowest_value};
 use super::findings::ServiceFacts;
-use super::firewall::FirewallFlows;
+use super::firewall::{FirewallFlows, named_services};
 use super::nat_rules::{SourceNatCacheKey, UnservedRedirects};
 use super::senders::{EquivalentSenders, GroupParts, Senders};
 use super::source_nat::EgressAndDefaultTranslation;
@@ -68,8 +68,10 @@ pub(super) struct RoutingOutcome {
     pub(super) denials: DenialListId,
     /// The flows that a default service allows, and does not deliver because they go to an inner network.
     pub(super) kept_from_inner_network: Node,
+    /// The position of a firewall rule that names the delivering service, which stands for that service.
+    pub(super) named_service: Option<usize>,
     /// Keeps the flows of different services apart where a restriction applies, so that each service is reported.
-    restricted_service: Option<*const Service>,
+    pub(super) restricted_service: Option<*const Service>,
 }
 
 impl RoutingOutcome {
@@ -93,6 +95,7 @@ impl RoutingOutcome {
             mixed_access: None,
             denials: None,
             kept_from_inner_network: Node::NO_FLOWS,
+            named_service: None,
             restricted_service: None,
         }
     }
@@ -110,6 +113,7 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) encrypted_replies: Node,
     pub(super) private_sources: Node,
     has_egress_conditions: bool,
+    named_services: BTreeMap<&'a Name, usize>,
     pub(super) local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     pub(super) caches: Caches,
     pub(super) unserved_redirects: UnservedRedirects,
@@ -162,6 +166,7 @@ impl PolicyAnalyzer {
             firewall: &firewall,
             rule_egresses,
             has_egress_conditions: input.has_egress_conditions(),
+            named_services: named_services(rules),
             local_services: BTreeMap::new(),
             caches: Caches::default(),
             unserved_redirects: UnservedRedirects::new(),
@@ -461,6 +466,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             allowed_by_default: admitted.map_or(Node::NO_FLOWS, |it| it.0),
             mixed_access: admitted.and_then(|it| it.1),
             denials,
+            named_service: self.named_service(delivery),
             restricted_service: service
                 .filter(|_| denials.is_some())
                 .map(std::ptr::from_ref),
@@ -477,6 +483,11 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             };
             self.add(Region { outcome, flows }, part);
         }
+    }
+
+    /// The [`RoutingOutcome::named_service`] of the path `delivery`.
+    pub(super) fn named_service(&self, delivery: &ServiceAndEgress<'a>) -> Option<usize> {
+        self.named_services.get(&delivery.service()?.name).copied()
     }
 
     /// The flows that the service of `delivery` allows and could route, but not into an inner network.

@@ -101,10 +101,11 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             .first_matches(self.diagrams, flows, Node::NO_FLOWS);
         for delivery in self.possible_delivery_paths(selection, key) {
             let egress = delivery.egress.map(|it| it.hop.interface);
-            let path = (
-                DeliveryTarget::UNTRANSLATED,
-                self.conditions.interfaces.of(egress),
-            );
+            let outcome = RoutingOutcome {
+                named_service: self.named_service(&delivery),
+                ..RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED)
+            };
+            let path = (&outcome, self.conditions.interfaces.of(egress));
             let rules = self
                 .firewall
                 .first_match_on_path(self.diagrams, &matches, path, flows);

@@ -166,7 +166,11 @@ impl Generator {
             }
             61..64 => Edit::Access(None, self.sender(), Some(self.chance(55))),
             64..92 if !site.rules.contains_key(&number) => {
-                Edit::Rule(number, Some(self.rule(site)))
+                let mut rule = self.rule(site);
+                // The oracle ignores the service, which is safe only for a rule that allows.
+                let names_service = rule.action == Action::Allow && number % 3 == 0;
+                rule.service = service.filter(|_| names_service).map(|it| *it.0);
+                Edit::Rule(number, Some(rule))
             }
             92..96 => Edit::Rule(*rule?.0, None),
             96..100 => Edit::EnableRule(*rule?.0, !rule?.1.is_enabled),
@@ -242,6 +246,7 @@ impl Generator {
         let mut links: Vec<_> = site.links.keys().copied().collect();
         links.retain(|it| *it != Link::Wan2);
         let mut rule = Rule {
+            service: None,
             ingress: self.maybe(70, |it| it.pick(&links)),
             egress: self.maybe(20, |it| it.pick(&links)),
             source: self.maybe(25, |it| it.addresses(&SOURCES)),

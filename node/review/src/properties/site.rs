@@ -144,6 +144,8 @@ pub(super) struct Rule {
     pub(super) source: Option<Addresses>,
     pub(super) destination: Option<Addresses>,
     pub(super) port: Option<u16>,
+    /// The rule is disabled while the site lacks this service.
+    pub(super) service: Option<u32>,
     pub(super) action: Action,
     pub(super) is_enabled: bool,
 }
@@ -354,7 +356,14 @@ impl Site {
 
     fn write_rule(&self, lines: &mut Lines, number: u32, rule: &Rule) {
         let path = format!("firewall rule {number}");
-        lines.add(&path, format!("enabled {}", rule.is_enabled));
+        let service = rule.service.filter(|it| self.services.contains_key(it));
+        lines.add(
+            &path,
+            format!("enabled {}", rule.is_enabled && service == rule.service),
+        );
+        if let Some(number) = service {
+            lines.add(&path, format!("service s{number}"));
+        }
         if let Some(link) = rule.ingress {
             lines.add(&path, format!("ingress-interface {}", link.name()));
         }

@@ -199,6 +199,35 @@ fn only_scope_rules_and_a_stored_import_leave_a_forward_to_general_rules() {
 }
 
 #[test]
+fn rule_for_one_forward_opens_no_other_way_to_its_server() {
+    let forward = |name: &str, port: u16| {
+        let settings = format!(
+            "public-interface fibre, protocol tcp, public-port {port}, server 198.19.20.9, server-port 22, scope private"
+        );
+        let lines = settings
+            .split(", ")
+            .map(|it| format!("router pair port-forward {name} {it};"));
+        lines.collect::<Vec<_>>().concat()
+    };
+    let allow = "service b, source 198.51.100.7, destination 198.19.20.9, destination-port 22, action allow";
+    let lines = forward("a", 8001) + &forward("b", 8002) + &rule(7, allow);
+    for (destination, port, reach) in [
+        ("203.0.113.1", 8002, "always"),
+        ("203.0.113.1", 8001, "never"),
+    ] {
+        let flows = format!(
+            "ingress-interface fibre, source 198.51.100.7, protocol tcp, destination {destination}, destination-port {port}"
+        );
+        assert_reaches(&lines, &flows, reach);
+    }
+    let gains = review_config(Some(&office("")), &office(&lines), None).access_changes;
+    assert!(
+        gains.len() == 1 && gains[0].contains("TCP 8002"),
+        "{gains:?}"
+    );
+}
+
+#[test]
 fn rate_limit_admits_nothing_and_hides_no_later_rule() {
     let limit = rule(
         10,

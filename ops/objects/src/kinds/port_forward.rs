@@ -10,7 +10,7 @@ use config::schema::authority::{
     PROTOCOL_AND_PORTS, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS, SERVICE_ENABLED,
 };
 use config::schema::firewall::{
-    ADDRESS_SET, DESTINATION, DESTINATION_PORT, PROTOCOL, RULE_ENABLED, SOURCE,
+    ADDRESS_SET, DESTINATION, DESTINATION_PORT, PROTOCOL, RULE_ENABLED, RULE_SERVICE, SOURCE,
 };
 use config::schema::host::HOST;
 use config::schema::port_forward::{
@@ -194,11 +194,14 @@ fn with_rules(site: &Site<'_>, mut all: Vec<Forward>) -> Vec<Forward> {
             "public" => "anyone",
             _ => "what firewall rules allow",
         };
-        // A rule sees only the server's address and port, so it opens each forward that leads there.
+        // A rule that names no service opens each forward to its destination and port.
         let others = matching.iter().filter(|rule| {
             !sources.is_empty()
                 && it.rule.as_ref().map(Entry::name) != Some(rule.name())
                 && is_enabled(rule)
+                && rule
+                    .value(&RULE_SERVICE)
+                    .is_none_or(|name| name == it.object.name)
                 && rule.values(&SOURCE).iter().any(|it| !sources.contains(it))
         });
         let mut access = words([access]);
@@ -377,6 +380,8 @@ fn write_access(site: &mut Site<'_>, forward: &Forward, change: &Change) {
     if change.differs(SOURCES) {
         write_sources(site, forward, new, &plain);
     }
+    // Without this, the rule would also open the server's own address, and other forwards to it.
+    conditions.push((&RULE_SERVICE, words([&new.name])));
     let ingress = Some(new.all("public-interface").to_vec())
         .filter(|it| !it.is_empty())
         .unwrap_or_else(|| site.uplink_names());

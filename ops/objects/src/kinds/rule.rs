@@ -4,7 +4,7 @@ use config::Entry;
 use config::schema::firewall::{
     ADDRESS_SET, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, ICMP_TYPE, INGRESS_INTERFACE,
     PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_SCOPE, RULE_ACTION, RULE_DSCP, RULE_ENABLED,
-    RULE_LOG, RULE_NUMBER, RULE_PRIORITY, SOURCE, SOURCE_PORT, TENANT,
+    RULE_LOG, RULE_NUMBER, RULE_PRIORITY, RULE_SERVICE, SOURCE, SOURCE_PORT, TENANT,
 };
 use config::schema::host::HOST;
 
@@ -35,6 +35,7 @@ pub(super) static KIND: Kind = Kind {
         Field::stored("Description", &config::schema::DESCRIPTION).listed(),
         Field::stored("Enabled", &RULE_ENABLED),
         Field::stored("Tenant", &TENANT).rare(),
+        Field::stored("Service or port forward", &RULE_SERVICE).rare(),
         Field::stored("Source port", &SOURCE_PORT).rare(),
         Field::stored("ICMP type", &ICMP_TYPE).rare(),
         Field::stored("Log", &RULE_LOG).rare(),

@@ -76,6 +76,9 @@ section! {
         /// Whether the rule is evaluated.
         RULE_ENABLED = flag("enabled").default("true").disturbs(Flow);
         FLOW_CONDITIONS => conditions: FlowConditions;
+        /// The service or port-forward that delivers the flow.
+        RULE_SERVICE = leaf("service", Kind::Reference("service")).disturbs(Flow).since(types::ClusterVersion::V18)
+            => service: Option<Name>;
         /// What happens to a matching flow. reject also sends a TCP reset or an ICMP error.
         RULE_ACTION = choice::<RuleAction>("action").required().disturbs(Flow) => action: RuleAction;
         /// Whether the node logs each flow that the rule decides.

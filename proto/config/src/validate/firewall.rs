@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Name, Protocol};
 
+use super::references::check_reference;
 use super::view::Router;
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
@@ -15,7 +16,7 @@ use crate::schema::firewall::{
     DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL, ICMP_TYPE, INGRESS_INTERFACE,
     MAX_ADDRESS_SET_HOST_NAMES, MAX_FETCHED_ADDRESS_SETS, MAX_RULES, MAX_SET_NESTING_DEPTH,
     PORT_SET, PORT_SET_MEMBER, PROTOCOL, RATE_LIMIT, RATE_LIMIT_SCOPE, REACHABILITY_ASSERTION,
-    RULE, RULE_ACTION, RULE_ENABLED, SOURCE, SOURCE_PORT, TENANT,
+    RULE, RULE_ACTION, RULE_ENABLED, RULE_SERVICE, SOURCE, SOURCE_PORT, TENANT,
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{ParseCondition, parse_set_name};
@@ -72,6 +73,14 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
         check_ports_match_protocols(block, findings);
     }
     check_rules(firewall, findings);
+    for rule in firewall.blocks(&RULE) {
+        check_reference(
+            rule,
+            &RULE_SERVICE,
+            (authority, &authority::SERVICE),
+            findings,
+        );
+    }
     for assertion in firewall.blocks(&REACHABILITY_ASSERTION) {
         if assertion.get_if_valid(&ASSERTION_EXPECTATION) == Some(AssertionExpectation::Always)
             && assertion.has(&EGRESS_INTERFACE)
