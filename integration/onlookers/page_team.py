@@ -59,6 +59,20 @@ def two_administrators(page):
     other.close()
 
 
+def typing_during_a_redraw_is_kept(page):
+    visit(page, "System", "Retention")
+    page.reload()
+    expect(page.get_by_label("long duration")).to_have_value("90d")
+    held = []
+    page.route("**/stats/retention*", lambda it: held.append(it), times=1)
+    lab.edit("authority tenant later")
+    lab.until("the redraw", lambda: page.wait_for_timeout(50) or held)
+    page.get_by_label("long duration").fill("80d")
+    held[0].continue_()
+    expect(page.locator("#stale")).to_contain_text("stale")
+    expect(page.get_by_label("long duration")).to_have_value("80d")
+
+
 def one_change_is_undone(page):
     visit(page, "Network", "DNS")
     for name in ["one", "two", "three"]:
@@ -201,7 +215,7 @@ def failover_during_a_commit(page):
 
 
 def a_team_can_share_the_page():
-    never_stale = [two_administrators, one_change_is_undone, events_are_searched_on_the_node, readers_see_no_refused_control]
+    never_stale = [two_administrators, typing_during_a_redraw_is_kept, one_change_is_undone, events_are_searched_on_the_node, readers_see_no_refused_control]
     other_forms = [set_from_a_url, nat_rule, ipv6_address, pppoe_uplink_and_its_alarm, ipsec_tunnel]
     run_steps(forms.vlan, forms.rule, *never_stale, *other_forms, login_expires_and_the_candidate_stays, failover_during_a_commit)
 

@@ -11,7 +11,9 @@ import { showAccount } from "./view/account.js";
 
 const OLD_MS = 15_000;
 const main = document.querySelector("main");
+// The scopes of the screen that is visible, and of the one that was drawn last.
 let shown = new AbortController();
+let newest = shown;
 let isLoggingOut = false;
 let hasInput = false;
 main.addEventListener("input", () => (hasInput = true));
@@ -25,9 +27,10 @@ function scope(signal, argument) {
     again: () => route(),
     on,
     /** Draws the screen again after each commit. While the user types, it only says that it is stale. */
-    followCommits: () => on("revision", function redraw() {
+    followCommits: () => on("revision", async function redraw() {
       const open = document.querySelector("dialog[open]");
-      if (!hasInput && !open) return route(true);
+      if (!hasInput && !open) await route(true);
+      if (signal.aborted || !(hasInput || open)) return;
       fill(document.querySelector("#stale"), "The configuration has changed, and this screen is stale. ", button("Reload", () => route(), ".small"));
       open?.addEventListener("close", () => setTimeout(() => signal.aborted || redraw()), { signal });
     }),
@@ -68,9 +71,12 @@ async function route(isQuiet = false) {
   drawNavigation(screen);
   // A screen loads all of its data when it opens.
   if (live.link.state === "resynced") live.link = { ...live.link, state: "live" };
-  main.inert = !isQuiet;
-  shown.abort();
-  const { signal } = (shown = new AbortController());
+  if (newest !== shown) newest.abort();
+  if (!isQuiet) {
+    shown.abort();
+    [main.inert, hasInput] = [true, false];
+  }
+  const { signal } = (newest = new AbortController());
   let content;
   try {
     content = await screen.draw(scope(signal, argument));
@@ -78,6 +84,10 @@ async function route(isQuiet = false) {
     content = card(screen.title, h("p.bad", error.message), button("Retry", () => route()));
   }
   if (signal.aborted) return;
+  // What the user has typed meanwhile stays.
+  if (isQuiet && hasInput) return newest.abort();
+  shown.abort();
+  shown = newest;
   const refocus = rememberFocus();
   main.replaceChildren(...[content].flat().filter(Boolean));
   fill(document.querySelector("#stale"));
@@ -167,7 +177,7 @@ async function logOut() {
   isLoggingOut = true;
   discard();
   sessionStorage.removeItem("key");
-  shown.abort();
+  for (const it of [shown, newest]) it.abort();
   fill(document.querySelector("#summary"));
   fill(main, h("p.faint", "Logging out…"));
   leave(isLogin ? await call("POST", "/logout", {}).then(() => "", failure) : "");
