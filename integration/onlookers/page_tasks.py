@@ -270,6 +270,16 @@ def add_a_dns_name_while_the_active_node_dies(page):
     lab.until("the name", lambda: RESERVED_IP in run(LAN, "dig +short +time=1 +tries=1 @192.0.2.1 files.office.example"))
 
 
+def dead_gateway_has_no_latency(page):
+    visit(page, "Overview")
+    latest = page.locator(".chart", has_text="Uplink latency").locator(".u-value").last
+    expect(latest).to_have_text(re.compile(r"\d"), timeout=60_000)
+    run(SERVER, "ip link set wan0 arp off")
+    expect(latest).to_have_text("–", timeout=60_000)
+    run(SERVER, "ip link set wan0 arp on")
+    expect(latest).to_have_text(re.compile(r"\d"), timeout=60_000)
+
+
 TASKS = [
     hosts,
     add_a_vlan,
@@ -288,4 +298,4 @@ TASKS = [
 ]
 
 if __name__ == "__main__":
-    run_steps(*TASKS)
+    run_steps(dead_gateway_has_no_latency, *TASKS)

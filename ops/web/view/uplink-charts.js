@@ -30,6 +30,10 @@ function joinNodes(all, combine) {
     const end = samples[index].to_unix_ms;
     return it.from_unix_ms - end > it.to_unix_ms - it.from_unix_ms ? { from_unix_ms: end, to_unix_ms: it.from_unix_ms } : [];
   });
+  // The line has ended if the node of the newest sample has had none since.
+  const last = samples.at(-1);
+  const ofNode = all.find((it) => it.node === last?.node)?.gaps ?? [];
+  gaps.push(...ofNode.filter((/** @type {Data} */ it) => it.from_unix_ms >= last.to_unix_ms));
   return { points, gaps, whole: { from_unix_ms: 0, max: Math.max(...points.map((it) => it.max)) } };
 }
 
