@@ -192,6 +192,8 @@ pub struct VersionVector {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Journal {
     entries: Vec<Arc<Entry>>,
+    /// The highest sequence number of each author in `entries`.
+    newest: BTreeMap<Author, u64>,
 }
 
 impl Journal {
@@ -212,19 +214,21 @@ impl Journal {
         fact: EntryPayload,
     ) {
         let sequence = parity.next_after(self.entries.last().map_or(0, |last| last.sequence));
-        self.entries.push(Arc::new(Entry {
+        self.push(Entry {
             sequence,
             author: author.clone(),
             unix_ms,
             fact,
-        }));
+        });
         self.drop_oldest_over_capacity();
     }
 
     /// Merges entries from another journal, and returns whether any was new.
     pub fn merge(&mut self, entries: impl IntoIterator<Item = Entry>) -> bool {
         let before = self.entries.len();
-        self.entries.extend(entries.into_iter().map(Arc::new));
+        for entry in entries {
+            self.push(entry);
+        }
         if self.entries.len() > before {
             self.entries.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
             self.entries.dedup_by(|a, b| a.sort_key() == b.sort_key());
@@ -236,27 +240,55 @@ impl Journal {
 
     /// The version vector to send to another journal, which replies with the missing entries.
     pub fn version_vector(&self) -> VersionVector {
-        let newest: BTreeMap<_, _> = self.entries().map(|it| (&it.author, it.sequence)).collect();
         let is_full = self.entries.len() >= Self::CAPACITY;
         let oldest = self.entries.first().filter(|_| is_full);
-        let newest = newest.into_iter().map(|(author, at)| (author.clone(), at));
         VersionVector {
-            newest: newest.collect(),
+            newest: self.newest.clone(),
             floor: oldest.map_or(0, |oldest| oldest.sequence),
         }
     }
 
     /// The first `limit` entries that a journal with the version vector `known` lacks.
     pub fn entries_missing_from(&self, known: &VersionVector, limit: usize) -> Vec<Entry> {
-        let is_new = |it: &&Entry| {
-            let newest = known.newest.get(&it.author).copied().unwrap_or(0);
-            it.sequence > newest.max(known.floor)
+        let known_of = |author| {
+            known
+                .newest
+                .get(author)
+                .copied()
+                .unwrap_or(0)
+                .max(known.floor)
         };
-        self.entries().filter(is_new).take(limit).cloned().collect()
+        let behind = self
+            .newest
+            .iter()
+            .filter(|(author, newest)| **newest > known_of(*author));
+        let complete_until = behind
+            .map(|(author, _)| known_of(author))
+            .min()
+            .unwrap_or(u64::MAX);
+        let first = self
+            .entries
+            .partition_point(|it| it.sequence <= complete_until);
+        let later = self.entries.iter().skip(first).map(AsRef::as_ref);
+        later
+            .filter(|it: &&Entry| it.sequence > known_of(&it.author))
+            .take(limit)
+            .cloned()
+            .collect()
+    }
+
+    fn push(&mut self, entry: Entry) {
+        let newest = self.newest.entry(entry.author.clone()).or_default();
+        *newest = entry.sequence.max(*newest);
+        self.entries.push(Arc::new(entry));
     }
 
     fn drop_oldest_over_capacity(&mut self) {
         let too_many = self.entries.len().saturating_sub(Self::CAPACITY);
-        self.entries.drain(..too_many);
+        for dropped in self.entries.drain(..too_many) {
+            if self.newest.get(&dropped.author) == Some(&dropped.sequence) {
+                self.newest.remove(&dropped.author);
+            }
+        }
     }
 }

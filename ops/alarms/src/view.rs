@@ -54,6 +54,12 @@ pub struct Event {
 }
 
 impl Event {
+    fn is_from(&self, entry: &Entry) -> bool {
+        self.sequence == entry.sequence
+            && self.process_start_unix_ns == entry.author.life
+            && self.node == entry.author.node
+    }
+
     fn from_entry(entry: &Entry, topic: Topic, severity: Severity, message: &str) -> Self {
         Self {
             sequence: entry.sequence,
@@ -92,10 +98,15 @@ impl JournalView {
         let mut view = Self::default();
         let mut known = previous.events.iter().peekable();
         for entry in journal.entries() {
+            while known.next_if(|it| it.sequence < entry.sequence).is_some() {}
+            // Only the events of alarms depend on earlier entries.
+            if let Some(same) = known.next_if(|it| it.alarm.is_none() && it.is_from(entry)) {
+                view.events.push(Arc::clone(same));
+                continue;
+            }
             let Some(event) = view.apply_entry(entry) else {
                 continue;
             };
-            while known.next_if(|it| it.sequence < event.sequence).is_some() {}
             let same = known.next_if(|it| ***it == event).cloned();
             view.events.push(same.unwrap_or_else(|| Arc::new(event)));
         }
