@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 
 use super::input::FuzzInput;
 
@@ -46,6 +46,15 @@ pub(crate) fn random_message(
             };
             let values = (0..length).map(|_| random_field_value(&field, input));
             Value::List(values.collect::<Result<_>>()?)
+        } else if field.is_map() {
+            let length = input.read_u8() % 4;
+            let pairs = (0..length).map(|_| {
+                (
+                    MapKey::String(random_string(input)),
+                    Value::String(random_string(input)),
+                )
+            });
+            Value::Map(pairs.collect())
         } else {
             random_field_value(&field, input)?
         };
