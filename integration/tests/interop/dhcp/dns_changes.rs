@@ -67,7 +67,7 @@ fn resolve_over_tcp(query: &[u8]) -> Result<()> {
 }
 
 /// Starts the provider's resolver. With `--no-daemon`, it would serve nobody else while a TCP connection is open, and a
-/// restart of the forwarder can leave one open.
+/// restart of the forwarder or the removal of an address can leave one open.
 fn start_forking_resolver(pair: &Pair) -> Result<Process> {
     let mut command = Command::new(packages::find_program("dnsmasq")?);
     let options = "--keep-in-foreground --conf-file=/dev/null --log-facility=- --pid-file= --user=root --group= --no-resolv --no-hosts";
@@ -155,10 +155,10 @@ router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 192
     let zones = "--address=/corp.example/lab.example/192.0.2.54";
     let _directory = start_dnsmasq(&inner, home, zones)?;
     let leased = "192.0.2.53,198.19.0.1,198.19.0.2,198.51.100.53";
-    let options = format!(
-        "--dhcp-range=203.0.113.50,203.0.113.50 --dhcp-option=6,{leased} --address=/www.example/{ANSWER}"
-    );
+    let options =
+        format!("--port=0 --dhcp-range=203.0.113.50,203.0.113.50 --dhcp-option=6,{leased}");
     let _provider = start_dnsmasq(&pair.network.server, home, &options)?;
+    let _resolver = start_forking_resolver(&pair)?;
     let active = pair.start_and_wait()?;
     let usable = r#""resolvers":["198.19.0.1","198.19.0.2","198.51.100.53"]"#;
     pair.wait_for_show_text(active, "dhcp", usable)?;
