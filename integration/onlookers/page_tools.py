@@ -256,6 +256,26 @@ def troubleshooting(page):
     assert response.value.json()["deleted"] == 1
 
 
+def appliance(page):
+    visit(page, "System", "Appliance")
+    press(page, "Download")
+    expect(page.get_by_role("dialog")).to_contain_text("age-keygen")
+    close(page, "Close")
+    add(page, "Backup key", {"key": "age1fjagl2y33wqst80tzud8lpxgqyh4eh0gfyrxn47fvlpzhrq30q4stcgcvc"})
+    add(page, "Webhook", {"name": "chat", "url": "http://127.0.0.1:9/swordfish"})
+    commit(page)
+    expect(row(page, "Notifications", "webhook chat")).to_be_visible()
+    expect(page.locator("main")).not_to_contain_text("swordfish")
+    press(page, "Test")
+    expect(page.get_by_role("dialog")).to_contain_text("cannot connect")
+    close(page, "Close")
+    with page.expect_download() as download:
+        press(page, "Download")
+    assert download.value.suggested_filename.endswith(".backup.age")
+    assert download.value.path().read_text().startswith("-----BEGIN AGE ENCRYPTED FILE-----")
+    shoot(page, "appliance")
+
+
 def node_failure(page):
     """The other node commits the deny rule that is still in the candidate."""
     lab.whole()
@@ -273,7 +293,7 @@ def node_failure(page):
 
 def each_tool_works():
     editing = [changed_forward, device, dhcp, warnings, editor, lost_reply, moved_rule, timed_commit, dual_stack_network_and_site_tunnel, mirrored_node]
-    run_steps(forms.vlan, forms.rule, forms.port_forward, *editing, troubleshooting, node_failure)
+    run_steps(forms.vlan, forms.rule, forms.port_forward, *editing, troubleshooting, appliance, node_failure)
 
 
 lab.run(each_tool_works)

@@ -138,12 +138,12 @@ pub(crate) enum Command {
     Cluster(cli::ClusterCommand),
     /// Save this node's configuration, secrets and identity in one file.
     #[command(
-        after_help = "The file holds private keys and is not encrypted.\n\nExamples:\n  tandem backup /root/west.backup"
+        after_help = "The file holds private keys. It is encrypted only if the configuration has a backup-recipient.\n\nExamples:\n  tandem backup /root/west.backup\n  ssh root@gateway tandem backup - >west.backup"
     )]
     Backup(bootstrap::backup::BackupArgs),
     /// Rebuild a lost cluster from a backup. Run it on each empty machine.
     #[command(
-        after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup --node b"
+        after_help = "While any node of the cluster still runs, use 'tandem cluster replace' instead.\n\nExamples:\n  tandem restore west.backup --node a\n  tandem restore west.backup.age --identity key.txt --node b"
     )]
     Restore(bootstrap::restore::RestoreArgs),
     /// Give a former port back to this machine's Linux, which opens it to the hosts on its link.

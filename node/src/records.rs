@@ -69,6 +69,8 @@ pub(crate) struct MonitoringStores {
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
     /// The journal version vector in the peer's last request.
     pub(crate) peer_version_vector: watch::Sender<VersionVector>,
+    /// The alarms and conditions for notifications.
+    pub(crate) observed_alarms: watch::Sender<Vec<alarms::ObservedAlarm>>,
     archive_jobs: MailboxSender<ArchiveJob>,
     journal_file: SharedJournalFile,
     /// The rate limiter of each class, and the number of events skipped since the last recorded one.
@@ -133,6 +135,7 @@ impl MonitoringStores {
             store_stats: ends.store_stats.subscribe(),
             journal_inputs,
             peer_version_vector: watch::Sender::default(),
+            observed_alarms: watch::Sender::default(),
             archive_jobs,
             journal_file: Arc::clone(&ends.journal_file),
             rate_limits: Arc::default(),

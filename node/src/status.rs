@@ -108,6 +108,12 @@ impl NodeView {
         let mut settings = plan::management::api_settings(router, &self.identity.node, peer)?;
         let services = self.features.local_services.get();
         settings.certificates.router_address_by_internal = services.web_addresses.clone();
+        let named = self
+            .features
+            .acme
+            .certificate()
+            .filter(|_| router.api.acme.is_some());
+        settings.certificates.named = named.map(|(names, pem)| (names, ops::web::KeyAndChain(pem)));
         settings.extra_listen_addresses = services.web_endpoints(settings.listen);
         settings.offers_openid = valid.authority().user_access.openid.is_some();
         Some(settings)

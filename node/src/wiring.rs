@@ -81,7 +81,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     features::local_services::recreate_links_to_linux(running.valid.committed(), &site).await;
     let (records, ends) = MonitoringStores::new();
     let (parts, peer_handlers) = start_subsystems(
-        bootstrap,
+        (bootstrap, file),
         site,
         clock,
         (cluster, running),
@@ -168,7 +168,7 @@ struct SharedHandles {
 }
 
 fn start_subsystems(
-    bootstrap: &Bootstrap,
+    (bootstrap, file): (&Bootstrap, &Path),
     identity: NodeIdentity,
     clock: Clock,
     (cluster, mut running): (Cluster, RunningConfig),
@@ -233,6 +233,8 @@ fn start_subsystems(
         tunnel_networks,
         links,
         exporter: telemetry::subscriber::EXPORTER.clone(),
+        alarms: parts.records.observed_alarms.subscribe(),
+        bootstrap_file: file.to_owned(),
     };
     control_tasks::start(&parts, running, inputs, timelines, subsystem)
 }

@@ -31,8 +31,8 @@ use tokio::sync::oneshot;
 use crate::backend::slot::BackendSlot;
 use context::{HubDriverMessage, InProgressCallCounter, ServerContext, ServerStatus};
 pub use port::{
-    CertificateSettings, CompletedRestCall, Login, LoginError, LoginRequest, OpenIdStart,
-    WebBackend, WebSettings,
+    CertificateSettings, CompletedRestCall, KeyAndChain, Login, LoginError, LoginRequest,
+    OpenIdStart, WebBackend, WebSettings,
 };
 use process::WebProcess;
 pub use tls::acceptor_for;

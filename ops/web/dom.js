@@ -48,7 +48,7 @@ export function table(columns, rows, empty = "None.") {
 
 const MARKS = { good: "●", warn: "▲", bad: "■", faint: "○" };
 const TONES = {
-  good: ["protected", "active", "up", "live", "ready", "passed", "established", "allow", "connected"],
+  good: ["protected", "active", "up", "live", "ready", "passed", "established", "allow", "connected", "ok", "selected"],
   warn: ["degraded", "maintenance", "minor", "recovering", "resynced", "not ready", "stale", "partial", "connecting"],
   bad: ["unprotected", "no-quorum", "split-brain", "critical", "major", "down", "silent", "failed", "ended", "drop", "reject", "blocked"],
 };

@@ -13,6 +13,7 @@ import { vpn } from "./config/vpn.js";
 import { fill, h } from "./dom.js";
 import { users } from "./view/account.js";
 import { alarms } from "./view/alarms.js";
+import { appliance } from "./view/appliance.js";
 import { clients } from "./view/clients.js";
 import { config, history } from "./view/config.js";
 import { events } from "./view/events.js";
@@ -84,6 +85,7 @@ const SECTIONS = [
       entry("history", "History", "h", history),
       entry("config", "Configuration", "c", config),
       entry("settings/users", "Users", "y", users),
+      entry("appliance", "Appliance", "j", appliance),
       entry("failovers", "Failovers", "f", failovers),
       entry("retention", "Retention", "m", retention),
     ],

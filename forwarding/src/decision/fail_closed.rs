@@ -267,8 +267,24 @@ impl BatchEnv {
         service: Option<PuntService>,
     ) -> Result<(), DropReason> {
         let (decider, destination) = (self.decider(), key.dst.ip);
+        // Linux sends the traffic of a failed management network here.
+        let may_be_for_management = || {
+            let is_local = match destination {
+                IpAddr::V4(ip) => ip.is_private(),
+                IpAddr::V6(ip) => ip.is_unique_local(),
+            };
+            let has_route = || {
+                decider
+                    .lookup_route(destination)
+                    .is_some_and(|it| it.prefix.prefix_len() > 0)
+            };
+            service == Some(PuntService::Linux)
+                && is_local
+                && hop.neighbor != destination
+                && !has_route()
+        };
         // The plan omits a leased resolver that is in a named private network.
-        let is_private = decider.is_private(destination)
+        let is_private = (decider.is_private(destination) || may_be_for_management())
             && self
                 .uplinks_of_resolver(key)
                 .all(|it| it.plan.giid != hop.interface);

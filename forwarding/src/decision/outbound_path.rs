@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use session::policy::ServiceRouteSet;
+use session::policy::{FirewallRule, Flow, FlowFacts, ServiceRouteSet};
 use session::table::{Hops, Session};
 use types::{Direction, DropReason, Endpoint, FlowKey, Giid, GroupId, Hop, Protocol};
 
@@ -91,6 +91,42 @@ impl BatchEnv {
         })
     }
 
+    /// The rule that decides the flow `key` of `service`, which leaves from `source_ip` by `hop`.
+    ///
+    /// The node's own services are exempt: a block list that has not been fetched yet would stop its own download, and
+    /// the notification about that.
+    pub(crate) fn rule_for_router_flow(
+        &self,
+        service: PuntService,
+        key: &FlowKey,
+        (source_ip, hop): (IpAddr, Hop),
+        is_new: bool,
+    ) -> Option<&FirewallRule> {
+        if service != PuntService::Linux {
+            return None;
+        }
+        let (ingress, src) = (
+            Giid::LOCALLY_ORIGINATED,
+            Endpoint::new(source_ip, key.src.port),
+        );
+        let flow = Flow {
+            ingress,
+            egress: Some(hop.interface),
+            tenant: None,
+            key: FlowKey { src, ..*key },
+            facts: FlowFacts {
+                is_new_transit: is_new,
+                ..self.decider().flow_facts(ingress, key, Some(hop))
+            },
+        };
+        self.topology
+            .plan
+            .policy
+            .firewall()
+            .evaluate(&flow, key.dst, None)
+            .deciding
+    }
+
     /// The interfaces whose DHCP lease names the destination of `key` as a DNS resolver.
     pub(crate) fn uplinks_of_resolver(&self, key: &FlowKey) -> impl Iterator<Item = &Interface> {
         let (server, interfaces) = (key.dst, self.topology.interfaces.iter());
@@ -163,6 +199,12 @@ impl BatchEnv {
         let kept = best.filter(|it| it.interface == giid);
         let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
         let kept = kept.filter(|it| self.check_router_egress(&key, *it, service).is_ok());
+        let source_ip = session.key(Direction::Reverse).dst.ip;
+        let kept = kept.filter(|hop| {
+            let rule = service
+                .and_then(|it| self.rule_for_router_flow(it, &key, (source_ip, *hop), false));
+            rule.is_none_or(|it| it.action.drop_reason().is_none())
+        });
         let may_stay = |hop: &Hop| {
             self.decider().is_hop_live_and_passing_probes(*hop, &key)
                 || best.is_some_and(|it| !self.decider().is_hop_live_and_passing_probes(it, &key))

@@ -94,7 +94,7 @@ impl BatchEnv {
     }
 
     /// Counts one decision of `rule`, and logs it if the rule says so.
-    pub(super) fn record_rule_hit(
+    pub(in crate::pipeline) fn record_rule_hit(
         &self,
         (ingress, tenant): IngressAndTenant<'_>,
         key: &FlowKey,

@@ -1,6 +1,7 @@
 //! The subscribers and rate limits of the punt path, which carries packets to local services.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,8 +50,12 @@ pub enum PuntService {
     /// Services of the node's own Linux. They receive TCP and UDP to a router address that matches no session and that
     /// the DNS forwarder ignores.
     Host,
-    /// Replies on the connections that the node itself opens. This service is matched before `Dns` and `Host`.
+    /// Replies on the connections that either node's process opens. It receives only packets that match its sessions.
     OutboundClient,
+    /// Replies on the connections of either node's Linux, to which the firewall rules apply.
+    Linux,
+    /// The requests of a certificate authority that validates a name. This service is matched before `Host`.
+    HttpChallenge,
     /// Replies on the connections of an address hook. It receives only packets that match one of its sessions.
     Hook,
     /// The PPPoE client, which receives discovery frames and the session frames that carry no IP packet.
@@ -76,6 +81,8 @@ impl PuntService {
             | Self::Host
             | Self::Pppoe
             | Self::Hook
+            | Self::Linux
+            | Self::HttpChallenge
             | Self::OutboundClient => Resource::PuntedPackets,
         }
     }
@@ -84,11 +91,11 @@ impl PuntService {
     /// [`SenderLimiter`] for the limits of a MAC address and an interface.
     pub const fn rate_and_burst(self) -> (u32, u32) {
         match self {
-            Self::Bgp | Self::OutboundClient | Self::Hook => (50_000, 2_000),
+            Self::Bgp | Self::OutboundClient | Self::Linux | Self::Hook => (50_000, 2_000),
             Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
-            Self::Mdns | Self::Pppoe => (200, 200),
+            Self::Mdns | Self::Pppoe | Self::HttpChallenge => (200, 200),
             Self::Membership => (1_000, 1_024),
             Self::DhcpServer => (1_000, 500),
             Self::DhcpClient | Self::Ipv6Client => (100, 100),
@@ -147,6 +154,8 @@ pub struct PuntedFrame {
     pub frame: Vec<u8>,
     /// The offload that the frame still needs: `Segments` for a GSO frame. Other frames have complete checksums.
     pub offload: Offload,
+    /// For a reply in a session that the service has opened, the internal address from which it did so.
+    pub opened_from: Option<IpAddr>,
 }
 
 type PuntFilter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;

@@ -9,9 +9,10 @@ use crate::state::punt::PuntService;
 
 /// The local services that open flows, each with the service name that its sessions get. The angle brackets keep these
 /// names distinct from those of configured services.
-const SESSION_NAMES: [(PuntService, &str); 3] = [
+const SESSION_NAMES: [(PuntService, &str); 4] = [
     (PuntService::Dns, "<router-dns>"),
     (PuntService::OutboundClient, "<router>"),
+    (PuntService::Linux, "<router-linux>"),
     (PuntService::Hook, "<router-hook>"),
 ];
 

@@ -374,3 +374,28 @@ fn routers_own_queries_fail_over_to_the_backup_uplink_despite_a_dns_redirect() {
     fail_wan_probes(&mut bench);
     assert_eq!(send_dns_query(&mut bench, 50_000, UNROUTED_HOST).0, DMZ);
 }
+
+#[test]
+fn linux_sends_no_private_address_to_an_uplink() {
+    let (mut bench, _forwarder) = bench_with_dns_forwarder(Vec::new());
+    for (service, server, is_sent) in [
+        (PuntService::Linux, "198.18.201.1", true),
+        (PuntService::Linux, "10.0.0.5", false),
+        (PuntService::OutboundClient, "10.0.0.5", true),
+    ] {
+        let frame = from_local_service(server).udp(50_000, 514, b"record");
+        let result = send_router_packet(
+            &mut bench,
+            LocalFlowOrigin {
+                service,
+                uplink: None,
+            },
+            frame,
+        );
+        assert_eq!(
+            result.is_ok(),
+            is_sent,
+            "{service:?} to {server}: {result:?}"
+        );
+    }
+}

@@ -1,6 +1,6 @@
-//! Address hooks, the manual's dynamic DNS recipes against BIND, and `show uplinks` for each kind of uplink.
+//! Address hooks that update BIND, and `show uplinks` for each kind of uplink.
 
-mod recipe;
+pub(crate) mod recipe;
 mod rig;
 
 use std::fs;
@@ -25,7 +25,7 @@ use crate::dhcp::programs::start_dnsmasq;
 use crate::gateway::run_on_host;
 use crate::providers::ipv6::{Ipv6Provider, Ipv6ProviderOptions, UplinkAddressing};
 use recipe::{
-    NAME_SERVER, answer_http_request, code_block, overwrite_record, start_named, wait_for_record,
+    NAME_SERVER, answer_http_request, overwrite_record, start_named, update_hook, wait_for_record,
 };
 use rig::{
     hook_from_setup_output, prepare_pair, reconnect, run_setup, wait_for_last_line,
@@ -65,7 +65,7 @@ fn name_follows_a_dhcp_lease_through_a_server_outage_and_a_takeover(
 ) -> Result<()> {
     let home = sandbox.directory();
     run_setup(home, "--wan-address dhcp")?;
-    let hooks = code_block("toml", 0, home)? + &logging_hook(sandbox, "", "$TANDEM_ROLE");
+    let hooks = update_hook(home) + &logging_hook(sandbox, "", "$TANDEM_ROLE");
     let mut pair = prepare_pair(sandbox, "", &hooks)?;
     let lease = |pair: &Pair, address: &str| {
         let options =
@@ -120,11 +120,7 @@ fn name_follows_the_uplink_in_use_and_is_restored_after_two_active_nodes(
         "event = 'address'\nuplink = 'backup'\nnetwork = 'host'",
         "$TANDEM_UPLINK $TANDEM_IPV4_ADDRESS",
     );
-    let mut pair = prepare_pair(
-        sandbox,
-        &lines,
-        &(code_block("toml", 0, home)? + &for_backup),
-    )?;
+    let mut pair = prepare_pair(sandbox, &lines, &(update_hook(home) + &for_backup))?;
     let mut options = lab::pppoe::ConcentratorOptions::new(
         Ipv4Addr::new(198, 51, 100, 1),
         Ipv4Addr::new(198, 51, 100, 2),

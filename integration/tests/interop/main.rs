@@ -2,6 +2,7 @@
 //!
 //! `.ci/run packages tools` installs them; `cargo test --workspace --test interop` runs the tests.
 
+mod appliance;
 mod delegation;
 mod dhcp;
 mod doctor;
@@ -42,6 +43,10 @@ const TANDEM_BINARY: &str = env!("CARGO_BIN_EXE_tandem");
 
 /// The required Debian packages, each as one of its programs and the package name.
 const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
+    ("age", "age"),
+    ("chronyd", "chrony"),
+    ("pebble", "pebble"),
+    ("snmptrapd", "snmptrapd"),
     ("avahi-browse", "avahi-utils"),
     ("avahi-daemon", "avahi-daemon"),
     ("bird", "bird2"),
@@ -82,6 +87,7 @@ const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
     ("site", site::CASES),
     ("sites", sites::CASES),
+    ("appliance", appliance::CASES),
     ("protocols", protocols::CASES),
     ("tunnels", tunnels::uplinks::CASES),
     ("tunnels", tunnels::ipsec::CASES),

@@ -4,6 +4,7 @@
 
 #![expect(missing_docs, reason = "only the node uses these items")]
 
+pub mod backup;
 pub mod faults;
 mod feature;
 pub mod format;
@@ -15,6 +16,7 @@ pub mod peer;
 pub mod roles;
 pub mod running;
 mod setup;
+pub mod shared_state;
 pub mod state_file;
 pub mod stats;
 

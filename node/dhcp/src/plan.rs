@@ -114,6 +114,9 @@ impl Plan {
                 };
                 let options = &mut server.options.address_list_options;
                 options.entry(option::DOMAIN_SERVER).or_insert(resolvers);
+                if interface.serves_ntp {
+                    options.entry(option::NTP_SERVERS).or_insert(own.clone());
+                }
                 options.entry(option::ROUTER).or_insert(own);
                 self.servers.insert(giid, server);
             }
@@ -135,6 +138,15 @@ impl Plan {
     pub fn dns_servers(&self) -> BTreeSet<IpAddr> {
         let of_domains = self.dns_zones.domain_servers().flat_map(|(_, it)| it);
         self.resolvers.iter().chain(of_domains).copied().collect()
+    }
+
+    /// Whether `name` is in a reverse zone or a DHCP domain that no other server can know.
+    pub fn is_in_implied_local_domain(&self, name: &str) -> bool {
+        let (name, mut domains) = (
+            format!(".{name}"),
+            self.dns_zones.implied_local_domains.iter(),
+        );
+        domains.any(|it| name.ends_with(&format!(".{it}")))
     }
 
     /// All addresses on which the DNS forwarder answers.

@@ -13,11 +13,8 @@ mod download;
 mod faults;
 mod fetcher;
 mod files;
-
-mod lookups;
 mod merge;
 mod replication;
-mod resolver;
 mod state;
 
 use std::net::IpAddr;
@@ -35,6 +32,7 @@ use types::Instant;
 use self::actor::{AddressSetActor, AddressSetMessage};
 use self::merge::MergedSets;
 use self::state::AddressSetState;
+use crate::outbound::Link;
 
 /// The status of the addresses that one address-set gets from its URL and host names.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -58,7 +56,6 @@ pub struct AddressSets {
     fetched: watch::Sender<FetchedAddresses>,
     /// The hash of the peer's index of copies, as sent in its last request.
     peer_index_digest: watch::Sender<u64>,
-    lookups: watch::Sender<lookups::PendingLookups>,
 }
 
 impl AddressSets {
@@ -79,7 +76,6 @@ impl AddressSets {
             state: watch::Sender::new(state),
             merged: watch::Sender::new(merged),
             peer_index_digest: watch::Sender::default(),
-            lookups: watch::Sender::default(),
         }
     }
 
@@ -94,6 +90,7 @@ impl AddressSets {
     pub(crate) fn start(
         setup: &mut Setup<'_>,
         stored: Self,
+        link: Link,
         dhcp_learned_resolvers: watch::Receiver<Vec<IpAddr>>,
     ) -> Self {
         let (sender, mailbox) = mailbox(actor::MAILBOX_CAPACITY);
@@ -108,7 +105,7 @@ impl AddressSets {
             role_changes: setup.node.roles.subscribe_to_changes(),
             state: stored.state.cloned(),
             published: stored.clone(),
-            lookups: stored.lookups.subscribe(),
+            link,
             mailbox,
             sender,
             fetcher: None,

@@ -14,18 +14,25 @@
 
 #![expect(missing_docs, reason = "only the node uses these items")]
 
+pub mod acme;
 pub mod address_sets;
+pub mod backups;
 pub mod dhcp;
 pub mod directories;
+pub mod dynamic_dns;
+pub mod jobs;
 pub mod local_services;
 pub mod logouts;
 pub mod multicast;
+pub mod node_files;
+pub mod notifications;
 pub mod outbound;
 pub mod peering;
 mod registry;
 pub mod routing;
 pub mod session_records;
 pub mod sessions;
+pub mod time;
 pub mod traffic;
 pub mod tunnels;
 pub mod uplinks;
@@ -43,6 +50,9 @@ pub struct Inputs {
     /// Signals each change of a Linux device.
     pub links: watch::Receiver<()>,
     pub exporter: telemetry::Exporter,
+    pub alarms: watch::Receiver<Vec<alarms::ObservedAlarm>>,
+    /// The path of `node.toml`.
+    pub bootstrap_file: std::path::PathBuf,
 }
 
 // The features start in this order, so each can be given the snapshots of those above it.
@@ -50,7 +60,7 @@ registry::features! {
     |setup, inputs| $
     sessions: sessions::Sessions = start(inputs.data_plane_events, inputs.first_forward_times);
     tunnels: tunnels::Tunnels = start() answers [ShowTunnelsRequest];
-    routing: routing::Routing = start(inputs.tunnel_networks, inputs.links, tunnels.watch_down_tunnels()) answers [
+    routing: routing::Routing = start(inputs.tunnel_networks, inputs.links.clone(), tunnels.watch_down_tunnels()) answers [
         ShowRoutingRequest, ShowFibRequest, ShowRibRequest, ShowServicePathsRequest, RestartRoutingRequest, ClearBgpRequest,
         ClearTunnelRoutesRequest
     ];
@@ -62,8 +72,18 @@ registry::features! {
         ShowUplinksRequest, ReconnectUplinkRequest
     ];
     local_services: local_services::LocalServices = start(routing.watch(), uplinks.watch_prefix_lifetimes());
-    address_sets: address_sets::AddressSets = start(inputs.address_sets, dhcp.service().watch_dhcp_learned_resolvers());
-    outbound: outbound::Outbound = start(dhcp.clone(), address_sets.clone());
+    outbound: outbound::Outbound = start(dhcp.clone(), inputs.links);
+    address_sets: address_sets::AddressSets = start(
+        inputs.address_sets, outbound.link.clone(), dhcp.service().watch_dhcp_learned_resolvers()
+    );
+    time: time::Time = start() answers [ShowTimeRequest];
+    notifications: notifications::Notifications = start(outbound.clone(), inputs.alarms) answers [
+        ShowNotificationsRequest, TestNotificationsRequest
+    ];
+    dynamic_dns: dynamic_dns::DynamicDns = start(outbound.clone(), routing.watch()) answers [ShowDynamicDnsRequest];
+    acme: acme::Acme = start(outbound.clone());
+    backups: backups::Backups = start(outbound.clone(), inputs.bootstrap_file) answers [ShowBackupRequest, DownloadBackupRequest];
+    node_files: node_files::NodeFiles = start();
     directories: directories::Directories = start(outbound.clone());
     multicast: multicast::Multicast = start(routing.watch()) answers [ShowMulticastRequest];
     peering: peering::Peering = start() answers [ShowPeersRequest];

@@ -5,7 +5,6 @@
 mod address_hooks;
 mod address_map;
 mod advertise;
-mod client_link;
 mod faults;
 mod hook_network;
 mod hook_process;
@@ -16,14 +15,13 @@ mod host_interfaces;
 mod inputs;
 mod ipv6_uplink;
 mod listeners;
-mod netlink;
-mod service_link;
+pub(crate) mod netlink;
+pub(crate) mod service_link;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-pub(crate) use client_link::DataPlaneConnector;
 use config::bootstrap::{Hook, HookEvent};
 use context::faults::FaultCheck;
 use context::roles::GroupRoles;

@@ -7,7 +7,7 @@ use config::valid;
 use config::valid::{
     Api, Authority, Graph, HostServiceType, Node, OtlpCompression, OtlpProtocol, Router,
 };
-use ops::web::{CertificateSettings, WebSettings};
+use ops::web::{CertificateSettings, KeyAndChain, WebSettings};
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, HubConfig, Limits, ReplicationMode};
 use telemetry::{Endpoint, ExportOptions, Signal};
@@ -26,7 +26,17 @@ pub fn api_settings(router: &Router, node: &str, peer_name: Option<String>) -> O
     // For a client on another host, a loopback address leads to that host itself.
     let remote = hosts.iter().filter(|(ip, _)| !ip.is_loopback());
     let endpoints = remote.map(|(_, host)| format!("wss://{host}/api/v1/ws"));
-    let origins = hosts.iter().map(|(_, host)| format!("https://{host}"));
+    let names = api.acme.iter().flat_map(|it| &it.host_names);
+    let names = names.map(|it| {
+        format!("{it}:{}", api.port)
+            .trim_end_matches(":443")
+            .to_owned()
+    });
+    let origins = hosts
+        .iter()
+        .map(|it| it.1.clone())
+        .chain(names)
+        .map(|host| format!("https://{host}"));
     Some(WebSettings {
         listen,
         hub: HubConfig {
@@ -45,8 +55,21 @@ pub fn api_settings(router: &Router, node: &str, peer_name: Option<String>) -> O
             node_addresses: web_addresses(router.node(node)?),
             router_addresses: router.nodes.iter().flat_map(web_addresses).collect(),
             router_address_by_internal: BTreeMap::new(),
+            own: own_certificate(api).and_then(Result::ok),
+            named: None,
         },
     })
+}
+
+/// The key and the chain of `own-certificate`, or why a server cannot use them.
+pub fn own_certificate(api: &Api) -> Option<Result<KeyAndChain, String>> {
+    let own = api.own_certificate.as_ref()?;
+    let chain = std::iter::once(&own.certificate).chain(&own.intermediates);
+    let Some(pem) = KeyAndChain::from_der(&own.key.0, chain.map(|it| it.0.as_slice())) else {
+        return Some(Err("the private key has an unknown format".to_owned()));
+    };
+    let usable = ops::web::acceptor_for(pem.0.as_bytes(), None);
+    Some(usable.map(|_| pem).map_err(|it| it.to_string()))
 }
 
 /// The api-address of `node`, and each of its addresses that has `host-service web`.

@@ -64,6 +64,9 @@ pub fn review_config(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
         let problems = egress::egress_problems(new, located).into_iter();
         let problems = problems.chain(peering::peering_warnings(new, located));
         review.problems.extend(problems.take(MAX_LISTED_ITEMS));
+        review
+            .problems
+            .extend(messages::unusable_certificate(configured));
         if let Some(old) = old_router.as_deref() {
             let exposed = tunnels::exposed_networks(old, located).into_iter();
             let exposed = exposed.chain(tunnels::switched_tunnels(old, located));

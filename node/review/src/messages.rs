@@ -10,6 +10,19 @@ use crate::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFindi
 
 const MAX_SENDERS_IN_WARNING: usize = 4;
 
+pub(super) fn unusable_certificate(router: &config::valid::Router) -> Option<Problem> {
+    let reason = plan::management::own_certificate(&router.api)?.err()?;
+    let path = format!("router {} system api own-certificate", router.name);
+    Some(Problem {
+        severity: Severity::Error,
+        ..warning(
+            &path,
+            format!("a server cannot use it: {reason}"),
+            "set the private key that belongs to the certificate",
+        )
+    })
+}
+
 pub(super) fn warning(
     path: &str,
     reason: impl Into<String>,

@@ -47,6 +47,7 @@ impl WebBackend for Api {
             .with(self.view.running_config.clone())
             .with(self.view.features.logouts.has_caught_up.clone())
             .with(self.view.features.local_services.watch())
+            .with(self.view.features.acme.watch())
             .with(self.view.cluster.control.watch_members());
         let next = async |mut inputs: WatchedInputs| {
             inputs.changed().await;

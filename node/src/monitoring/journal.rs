@@ -231,6 +231,13 @@ impl JournalActor {
             }
             self.write(payload);
         }
+        self.publish_snapshot();
+        let observed = self
+            .snapshot
+            .get()
+            .view
+            .observed_by(&self.author.node, &conditions);
+        self.ctx.stores.observed_alarms.send_if_changed(observed);
         if *old.fault_conditions != *conditions {
             (self.snapshot).send_modify(|it| it.fault_conditions = conditions.into());
         }

@@ -21,7 +21,11 @@ impl Query for ShowCertificateRequest {
             .wait_for(|it| it.as_ref().map(|it| &*it.settings) == ctx.api_settings().as_ref());
         let _may_be_outdated = tokio::time::timeout(SETTINGS_TIMEOUT, current).await;
         if let Some(status) = &*status.get() {
-            return Ok(certificate_reply(status));
+            let mut reply = certificate_reply(status);
+            reply
+                .notes
+                .extend(ctx.features.acme.status().map(acme_note));
+            return Ok(reply);
         }
         let why = ctx
             .web
@@ -33,6 +37,20 @@ impl Query for ShowCertificateRequest {
             ..CertificateReply::default()
         })
     }
+}
+
+fn acme_note(order: proto::ops::RemoteServer) -> String {
+    let served = match order.last_success_unix_ms {
+        Some(_) => format!(
+            "Both nodes serve the ACME certificate for {}.",
+            order.detail
+        ),
+        None => "There is no ACME certificate yet.".to_owned(),
+    };
+    served
+        + &order
+            .error
+            .map_or_default(|it| format!(" The last order has failed: {it}"))
 }
 
 fn certificate_reply(status: &CertificateStatus) -> CertificateReply {
@@ -50,6 +68,11 @@ fn certificate_reply(status: &CertificateStatus) -> CertificateReply {
             format!(
                 "{SAVE} and trust the self-signed certificates in that file. Those of shared addresses cover both nodes."
             ),
+        ),
+        CertificateSource::Custom if status.settings.certificates.own.is_some() => (
+            "custom",
+            "Both nodes serve the own-certificate of the configuration. Trust its issuer."
+                .to_owned(),
         ),
         CertificateSource::Custom => (
             "custom",

@@ -253,6 +253,41 @@ catalog! {
         impact: "After expiry, browsers and programs refuse the web page and the API.",
         next_step: "Check the node's date and 'tandem show certificate'. Replace api.pem if you supplied it.",
     }
+    NodeFilesDiffer "node-files-differ": Router, System, Major, (5, 1) {
+        cause: "A file, hook or program that is installed on each node differs between the nodes.",
+        impact: "The router behaves differently after a failover.",
+        next_step: "Install the same on both nodes.",
+    }
+    ChronyDown "chrony-down": Node, Process, Major, (5, 1) {
+        cause: "The configuration has time servers or serves NTP, and chrony does not answer.",
+        impact: "The node's clock drifts, and hosts get no time from it.",
+        next_step: "Install chrony, and see 'systemctl status chrony'.",
+    }
+    TimeUnsynchronized "time-unsynchronized": Node, System, Major, (600, 1) after [DnsNoResolver, NextHop, Peer] {
+        cause: "chrony has no usable time source.",
+        impact: "The node's clock drifts, and hosts may refuse its time.",
+        next_step: "See 'tandem show time', and check the time servers and the firewall rules.",
+    }
+    NotificationFailed "notification-failed": Router, System, Major, (30, 1) after [DnsNoResolver, NextHop] {
+        cause: "A receiver of notifications does not accept them.",
+        impact: "Its messages are queued.",
+        next_step: "See 'tandem show notifications' for the error.",
+    }
+    DynamicDnsFailed "dynamic-dns-failed": Router, System, Major, (5, 1) after [DnsNoResolver, NextHop] {
+        cause: "The last update of a dynamic DNS name has failed.",
+        impact: "The name may lead to a former address.",
+        next_step: "See 'tandem show dynamic-dns' for the error.",
+    }
+    AcmeFailed "acme-failed": Router, System, Major, (5, 1) after [DnsNoResolver, NextHop, DynamicDnsFailed] {
+        cause: "The last order of a certificate has failed.",
+        impact: "The nodes serve the former certificate, which may expire.",
+        next_step: "See 'tandem show certificate' for the error.",
+    }
+    BackupFailed "backup-failed": Router, System, Major, (5, 1) after [DnsNoResolver, NextHop] {
+        cause: "The last upload of a backup has failed.",
+        impact: "The destination lacks the newest configuration.",
+        next_step: "See 'tandem show backup' for the error.",
+    }
     SnmpDown "snmp-down": Node, Process, Minor, (5, 0) {
         cause: "snmpd is missing, has exited or does not answer, or another program has UDP port 161.",
         impact: "Pollers get no answer from this node. Traffic is not affected.",

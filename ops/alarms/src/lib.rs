@@ -14,6 +14,7 @@ mod change;
 mod commit;
 mod definition;
 mod evaluator;
+mod incidents;
 mod journal;
 mod shelving;
 mod view;
@@ -24,6 +25,7 @@ pub use causes::root_cause_indices;
 pub use change::{GroupInfo, StateChange, VirtualRouter};
 pub use definition::{AlarmDefinition, AlarmScope};
 pub use evaluator::{AlarmEvaluator, FaultCondition};
+pub use incidents::{Announced, IncidentTracker, Notice, Observation, ObservedAlarm};
 pub use journal::{
     AlarmKey, Author, Entry, EntryPayload, EventNote, Journal, SequenceParity, Topic, VersionVector,
 };

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use types::alarm::Severity;
 
-use crate::StateChange;
 use crate::definition::AlarmDefinition;
 use crate::journal::{AlarmKey, Entry, EntryPayload, Journal, Topic};
+use crate::{FaultCondition, ObservedAlarm, StateChange};
 
 /// A currently active alarm, derived from the journal.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -111,6 +111,26 @@ impl JournalView {
             view.events.push(same.unwrap_or_else(|| Arc::new(event)));
         }
         view
+    }
+
+    /// The present `conditions` of `node`, and the alarms that only its peer reports. An alarm that merely waits for its
+    /// delay to clear is left out.
+    pub fn observed_by(&self, node: &str, conditions: &[FaultCondition]) -> Vec<ObservedAlarm> {
+        let own = conditions.iter().map(|it| (&it.key, &it.message));
+        let of_peer = self
+            .alarms
+            .iter()
+            .filter(|it| !it.1.reporting_nodes.contains(node));
+        let all: BTreeMap<_, _> = of_peer
+            .map(|(key, it)| (key, &it.message))
+            .chain(own)
+            .collect();
+        let observed = all.into_iter().map(|(key, message)| ObservedAlarm {
+            key: key.clone(),
+            message: message.clone(),
+            is_reportable: self.alarms.contains_key(key),
+        });
+        observed.collect()
     }
 
     fn apply_entry(&mut self, entry: &Entry) -> Option<Event> {

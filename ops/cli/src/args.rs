@@ -43,8 +43,8 @@ pub use members::{
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use peer::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use request::{
-    ClusterRequest, DropCandidateArgs, ForceQuorumArgs, HaRequest, MaintenanceArgs, RequestCommand,
-    RequestOptions, SwitchoverArgs,
+    ClusterRequest, DropCandidateArgs, ForceQuorumArgs, HaRequest, MaintenanceArgs,
+    NotificationsRequest, RequestCommand, RequestOptions, SwitchoverArgs,
 };
 pub(crate) use request::{DrillArgs, DrillKind};
 pub use routing::{

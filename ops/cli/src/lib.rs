@@ -41,11 +41,12 @@ pub use args::{
     DeleteSessionsArgs, DetailKeyword, DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand,
     DropCandidateArgs, DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView,
     ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, IpView, JoinArgs,
-    MaintenanceArgs, MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView, OspfView,
-    PingArgs, RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs,
-    RibPart, RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs,
-    ShowOptions, Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
-    TracerouteArgs, Ttl, UpgradeCommand, UplinkRequest, ValidateArgs, WhatIfKeyword,
+    MaintenanceArgs, MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView,
+    NotificationsRequest, OspfView, PingArgs, RemoveArgs, ReplaceArgs, RequestCommand,
+    RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView, RowLimit,
+    SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs, StatsRequest,
+    SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
+    UplinkRequest, ValidateArgs, WhatIfKeyword,
 };
 pub use args::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use configure::{configure, run_configure};

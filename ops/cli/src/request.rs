@@ -10,7 +10,7 @@ use proto::ops::{
     AcknowledgeAlarmsRequest, ClearBgpRequest, ClearNeighborsRequest, ClearStatsRequest,
     ClearTunnelRoutesRequest, DrillRequest, DropCandidatesRequest, MaintenanceRequest,
     ReconnectUplinkRequest, RestartRoutingRequest, SurviveClusterRequest, SwitchoverRequest,
-    ThawClusterRequest,
+    TestNotificationsRequest, ThawClusterRequest,
 };
 use proto::ops::{ClearDhcpLeasesRequest, ReleaseDhcpLeaseRequest, RenewDhcpLeaseRequest};
 
@@ -18,7 +18,7 @@ use crate::args::{
     AlarmsRequest, ClusterRequest, DrillArgs, DrillKind, HaRequest, MaintenanceArgs,
     RequestCommand, RoutingRequest,
 };
-use crate::args::{DhcpRequest, UplinkRequest};
+use crate::args::{DhcpRequest, NotificationsRequest, UplinkRequest};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::saturating_millis;
@@ -40,6 +40,7 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
             let (ids, comment) = (ids.clone(), comment.clone());
             send_request(command, AcknowledgeAlarmsRequest { ids, comment }).await
         }
+        RequestCommand::Notifications(test) => test_notifications(test.clone()).await,
         RequestCommand::Stats(_) => send_request(command, ClearStatsRequest {}).await,
         RequestCommand::Dhcp(dhcp) => send_dhcp_request(command, dhcp).await,
         RequestCommand::Uplink(uplink) => send_request(command, reconnect_request(uplink)).await,
@@ -107,6 +108,26 @@ async fn send_routing_request(
     }
 }
 
+async fn test_notifications(request: NotificationsRequest) -> Result<CliOutput, Failure> {
+    let NotificationsRequest::Test {
+        receiver,
+        text,
+        options,
+    } = request;
+    let client = Client::from_options(&options).await?;
+    let reply = client
+        .call(TestNotificationsRequest { receiver, text })
+        .await?;
+    if reply.servers.iter().any(|it| it.error.is_some()) {
+        let results = reply
+            .servers
+            .iter()
+            .map(|it| format!("{}: {}", it.name, it.error.as_deref().unwrap_or("accepted")));
+        return Err(Failure::command(results.collect::<Vec<_>>().join("\n")));
+    }
+    CliOutput::from_reply(&reply, options.json)
+}
+
 fn reconnect_request(request: &UplinkRequest) -> ReconnectUplinkRequest {
     let UplinkRequest::Reconnect { interface, .. } = request.clone();
     ReconnectUplinkRequest { interface }
@@ -172,6 +193,7 @@ const fn drill_progress_message(kind: DrillKind) -> &'static str {
 const fn show_command_to_check_outcome(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::Alarms(_) => "tandem show alarms",
+        RequestCommand::Notifications(_) => "tandem show notifications",
         RequestCommand::Stats(_) => "tandem show stats",
         RequestCommand::Dhcp(_) => "tandem show dhcp",
         RequestCommand::Uplink(_) => "tandem show uplinks",

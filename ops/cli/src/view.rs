@@ -30,6 +30,7 @@ mod platform;
 mod processors;
 mod reachability;
 mod redundancy_groups;
+mod remote_servers;
 mod request;
 mod retention;
 mod routing;

@@ -3,9 +3,10 @@
 use anyhow::{Context as _, Result, bail};
 use config::valid::{Ldap, LdapTls};
 use ldap3::{LdapConnAsync, LdapConnSettings, Scope, SearchEntry, StdStream, ldap_escape};
+use remote::{Network, tls_client};
 use tokio::task::JoinSet;
 
-use crate::{DirectoryError, Member, Network, tls_client, within_time_limit};
+use crate::{DirectoryError, Member, within_time_limit};
 
 const NO_SUCH_OBJECT: u32 = 32;
 /// The result codes of a bind that say nothing about the user: `busy` and `unavailable`.
@@ -54,11 +55,9 @@ async fn ask_server(
         LdapTls::Ldaps => ("ldaps", 636),
         LdapTls::StartTls => ("ldap", 389),
     };
-    let connection = network
-        .connect(server, settings.port.unwrap_or(port))
-        .await?;
+    let stream = remote::connect(network, server, settings.port.unwrap_or(port)).await?;
     let options = LdapConnSettings::new()
-        .set_std_stream(StdStream::Tcp(connection.stream))
+        .set_std_stream(StdStream::Tcp(stream.into_std()?))
         .set_config(tls_client(&settings.authorities).await?)
         .set_starttls(true);
     let (driver, mut ldap) =

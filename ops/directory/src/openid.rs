@@ -9,9 +9,6 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use config::valid::OpenId;
 use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::header;
-use hyper_util::rt::TokioIo;
 use openidconnect::core::{
     CoreAuthenticationFlow, CoreClient, CoreGenderClaim, CoreJweContentEncryptionAlgorithm,
     CoreJwsSigningAlgorithm, CoreProviderMetadata,
@@ -22,13 +19,12 @@ use openidconnect::{
     IssuerUrl, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
     RequestTokenError, Scope, TokenResponse as _, UserInfoClaims,
 };
+use remote::Network;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::task::JoinSet;
 
-use crate::{DirectoryError, Member, Network, tls_client, within_time_limit};
+use crate::{DirectoryError, Member, within_time_limit};
 
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// The lengths that RFC 7636 §4.1 allows for a verifier.
 const VERIFIER_LENGTHS: std::ops::RangeInclusive<usize> = 43..=128;
 
@@ -196,38 +192,16 @@ impl<'c> AsyncHttpClient<'c> for HttpClient<'_> {
 }
 
 impl HttpClient<'_> {
-    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse> {
-        let uri = request.uri().clone();
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse> {
         ensure!(
-            uri.scheme_str() == Some("https"),
+            request.uri().scheme_str() == Some("https"),
             "an endpoint does not use TLS"
         );
-        let authority = uri.authority().context("an endpoint has no host")?;
-        let host = authority.host().trim_matches(['[', ']']);
-        let connection = self
-            .network
-            .connect(host, uri.port_u16().unwrap_or(443))
-            .await?;
-        let tls = tokio_rustls::TlsConnector::from(tls_client(&self.settings.authorities).await?);
-        let stream = tls.connect(
-            host.to_owned().try_into()?,
-            tokio::net::TcpStream::from_std(connection.stream)?,
+        let response = remote::http::send(
+            self.network,
+            &self.settings.authorities,
+            request.map(Bytes::from),
         );
-        let (mut sender, driver) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream.await?)).await?;
-        let _driver = JoinSet::from_iter([driver]);
-        *request.uri_mut() = uri.path_and_query().map_or("/", |it| it.as_str()).parse()?;
-        request
-            .headers_mut()
-            .insert(header::HOST, authority.as_str().parse()?);
-        let response = sender
-            .send_request(request.map(|it| Full::new(Bytes::from(it))))
-            .await?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES)
-            .collect()
-            .await
-            .map_err(|it| anyhow!(it))?;
-        Ok(HttpResponse::from_parts(head, body.to_bytes().into()))
+        Ok(response.await?.map(Vec::from))
     }
 }

@@ -22,8 +22,8 @@ static UI_FILES: &[(&str, &str)] = files! {
     "config/prefix.js" "config/review.js" "config/sets.js" "config/tree.js" "config/vpn.js" "dom.js" "icon.svg"
     "index.html" "login.js" "metric-picker.js" "navigation.js" "paged-table.js" "style.css" "tandem-client.js"
     "troubleshoot/capture.js" "troubleshoot/ping.js" "troubleshoot/tool.js" "troubleshoot/trace.js"
-    "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css" "view/account.js" "view/alarms.js" "view/clients.js"
-    "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js" "view/reach.js"
+    "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css" "view/account.js" "view/alarms.js" "view/appliance.js"
+    "view/clients.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js" "view/reach.js"
     "view/reports.js" "view/retention.js" "view/sessions.js" "view/site.js" "view/topology.js" "view/troubleshoot.js"
     "view/uplink-charts.js" "words.js"
 };

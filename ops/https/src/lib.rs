@@ -95,7 +95,10 @@ async fn follow_settings(
         // The node has checked each key.
         let acceptors = next.keys_and_chains.iter();
         let acceptors = acceptors.filter_map(|(local, pem)| {
-            Some((*local, ops::web::acceptor_for(pem.as_bytes()).ok()?))
+            Some((
+                *local,
+                ops::web::acceptor_for(pem.as_bytes(), next.named_certificate.as_ref()).ok()?,
+            ))
         });
         sites.send(listener::Sites {
             listeners,

@@ -37,6 +37,8 @@ pub struct ProcessSettings {
     pub listener_count: usize,
     /// The TLS key and certificate chain in PEM for each local address. `None` stands for all other addresses.
     pub keys_and_chains: BTreeMap<Option<IpAddr>, String>,
+    /// The certificate for the clients that ask for one of these names.
+    pub named_certificate: Option<(Vec<String>, super::KeyAndChain)>,
     /// The certificates that clients must trust, in PEM; empty for the operator's certificate.
     pub trust_pem: String,
     /// The origins that may call the API from a browser.

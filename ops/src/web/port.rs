@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use data_encoding::BASE64;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
+use rustls::pki_types::PrivateKeyDer;
 use serde::{Deserialize, Serialize};
 use types::Instant;
 use types::access::AuthenticatedClient;
@@ -76,7 +78,7 @@ pub struct WebSettings {
     pub certificates: CertificateSettings,
 }
 
-/// The addresses that the generated certificates cover, besides the one on which the node listens.
+/// The configured certificates, and the addresses that the generated ones cover besides that on which the node listens.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CertificateSettings {
     /// The addresses at which clients reach this node.
@@ -85,6 +87,39 @@ pub struct CertificateSettings {
     pub router_addresses: BTreeSet<IpAddr>,
     /// For each internal address of a host service, the address that the client has used.
     pub router_address_by_internal: BTreeMap<IpAddr, IpAddr>,
+    /// The certificate in the configuration, which replaces the generated ones.
+    pub own: Option<KeyAndChain>,
+    /// The certificate for the clients that ask for one of these names.
+    pub named: Option<(Vec<String>, KeyAndChain)>,
+}
+
+/// A private key and its certificates in PEM. `Debug` output omits them.
+#[derive(Clone, Deserialize, Eq, PartialEq, Serialize)]
+pub struct KeyAndChain(pub String);
+
+impl KeyAndChain {
+    /// Encodes a key and a chain from DER, unless the key is in no known format.
+    pub fn from_der<'a>(key: &[u8], chain: impl IntoIterator<Item = &'a [u8]>) -> Option<Self> {
+        let label = match PrivateKeyDer::try_from(key).ok()? {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            PrivateKeyDer::Pkcs8(_) | _ => "PRIVATE KEY",
+        };
+        let block = |label: &str, der: &[u8]| {
+            format!(
+                "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+                BASE64.encode(der)
+            )
+        };
+        let chain = chain.into_iter().map(|it| block("CERTIFICATE", it));
+        Some(Self(block(label, key) + &chain.collect::<String>()))
+    }
+}
+
+impl std::fmt::Debug for KeyAndChain {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("KeyAndChain(..)")
+    }
 }
 
 /// The credentials of a login.

@@ -193,6 +193,7 @@ impl WebProcess {
         let wanted = ProcessSettings {
             listener_count: listeners.len(),
             keys_and_chains: self.certificates.keys_and_chains(),
+            named_certificate: settings.certificates.named.clone(),
             trust_pem: Option::as_ref(&self.context.certificates.status.get())
                 .map_or_default(super::CertificateStatus::trust_pem),
             allowed_origins: settings.allowed_origins.clone(),

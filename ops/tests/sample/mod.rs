@@ -2,6 +2,7 @@
 //!
 //! `ops/cli/tests` includes this file too, so that client and server tests use the same data.
 
+mod appliance;
 mod dhcp;
 mod diagnostics;
 mod flows;
@@ -203,6 +204,7 @@ fn add_mutation_handlers(calls: &mut MockHandlers) {
     calls.register(|it: ClearBgpRequest, _| Ok(clear_bgp_reply(it)));
     dhcp::add_request_handlers(calls);
     tunnels::add_handlers(calls);
+    appliance::add_handlers(calls);
     site::add_handlers(calls);
     uplinks::add_handlers(calls);
     calls.register(|_: RestartRoutingRequest, _| Ok(routing::restart_routing_reply()));

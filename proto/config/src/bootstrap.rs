@@ -46,6 +46,10 @@ pub struct Bootstrap {
     pub dnsmasq_program: PathBuf,
     /// The snmpd executable.
     pub snmpd_program: PathBuf,
+    /// The command socket of chronyd.
+    pub chrony_socket: PathBuf,
+    /// The file in which the node gives its time servers to chronyd.
+    pub chrony_sources: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
     pub devices_without_link_probes: Vec<String>,
     /// The HA links on which heartbeats travel to the peer; empty on the witness, and optional on a single node.
@@ -91,6 +95,8 @@ impl Bootstrap {
             frr_directory: root(self.frr_directory),
             dnsmasq_program: root(self.dnsmasq_program),
             snmpd_program: root(self.snmpd_program),
+            chrony_socket: root(self.chrony_socket),
+            chrony_sources: root(self.chrony_sources),
             member_authentication: match self.member_authentication {
                 MemberAuthentication::Tls {
                     ca,

@@ -32,12 +32,15 @@ pub use crate::schema::authority::{
     ProtocolPortMatch, Service, ServicePolicy, SessionType, SessionTypes, SourceNatMode, Tenant,
     TenantMember, TransportProtocol, TransportStateEnforcement,
 };
+pub use crate::schema::backup::{Backups, HttpsDestination, SftpDestination};
 pub use crate::schema::bgp::{Bgp, BgpNeighbor, GracefulRestartMode};
+pub use crate::schema::certificate::{Acme, ServerCertificate};
 pub use crate::schema::delegation::DelegatedSubnet;
 pub use crate::schema::dhcp::{BootClientType, DhcpAssignment, DhcpOptions, DhcpPool, DhcpServer};
 pub use crate::schema::dhcp_client::DhcpClient;
 pub use crate::schema::directory::{DirectoryGroup, Ldap, LdapTls, OpenId};
 pub use crate::schema::dns::DnsOverrides;
+pub use crate::schema::dynamic_dns::{DnsUpdateServer, DynamicDns, Dyndns2, TsigAlgorithm};
 pub use crate::schema::firewall::{
     AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, PortSet,
     RateLimitScope, ReachabilityAssertion, RuleAction,
@@ -51,6 +54,9 @@ pub use crate::schema::nat::{
     BidirectionalNat, NatAction, NatPool, NatRule, PoolEntry, PoolPortAllocation, SourcePortMode,
 };
 pub use crate::schema::node::{Node, SessionProcessorCount};
+pub use crate::schema::notifications::{
+    MailReceiver, MailTls, Notifications, TrapReceiver, Webhook,
+};
 pub use crate::schema::ospf::{
     Ospf, OspfAuthentication, OspfInterface, OspfNetworkType, OspfVersion,
 };
@@ -79,6 +85,7 @@ pub use crate::schema::session_records::{
 pub use crate::schema::shaping::Shaping;
 pub use crate::schema::snmp::{Snmp, SnmpAuthentication, SnmpUser};
 pub use crate::schema::telemetry::{Collector, OtlpCompression, OtlpProtocol};
+pub use crate::schema::time::Time;
 pub use crate::schema::tunnel::{Ipsec, Tunnel, WireGuard, WireGuardPeer};
 pub use crate::schema::uplink::{Ipv6AddressMode, Ipv6Client, Pppoe};
 

@@ -32,6 +32,7 @@ mod peer_keys;
 mod port_forward;
 mod protocols;
 mod references;
+mod remote_servers;
 mod revert;
 mod router_advertisement;
 mod service;
@@ -197,6 +198,7 @@ fn check_cross_field_constraints(
         host_service::check_host_services(authority, router, findings);
         router_advertisement::check_ra_settings(router, findings);
         snmp::check_snmp(router, findings);
+        remote_servers::check_remote_servers(authority, router, findings);
         mdns::check_mdns_relay(router, findings);
         vrrp::check_vrrp(router, findings);
         group::check_groups(router, findings);

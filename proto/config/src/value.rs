@@ -376,6 +376,8 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         | Kind::PublicKey
         | Kind::Certificate
         | Kind::CertificateKey
+        | Kind::MailAddress
+        | Kind::AgeRecipient
         | Kind::Proposal
         | Kind::Source => None,
     };

@@ -205,6 +205,15 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Only(word) => owned(&[word]),
         Kind::Reference(list) => tree.entry_names(list),
         Kind::Text if leaf.name == "issuer" => owned(&["https://other.example"]),
+        Kind::Text if leaf.name == "host-key" => owned(&["ssh-rsa AAAAB3NzaC1yc2E="]),
+        Kind::HostName if leaf.name == "zone" => owned(&["example"]),
+        Kind::HostName if leaf.name == "host-name" => {
+            owned(&["other.example", "other.site.example"])
+        }
+        Kind::MailAddress => owned(&["other@example.org"]),
+        Kind::AgeRecipient => {
+            owned(&["age1uupk99wkexdef5g2fwnzw4uxj5nndzgvjzhu8qpqrdr4ckumzd3s8hhkjs"])
+        }
         Kind::TotpSecret => vec!["B".repeat(32)],
         Kind::Name
         | Kind::DottedName

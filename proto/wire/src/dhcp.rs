@@ -33,6 +33,8 @@ pub mod option {
     pub const ROUTER: u8 = 3;
     /// DNS resolvers.
     pub const DOMAIN_SERVER: u8 = 6;
+    /// The NTP servers.
+    pub const NTP_SERVERS: u8 = 42;
     /// The DHCP option with the client's host name.
     pub const HOST_NAME: u8 = 12;
     /// The DHCP option with the client's DNS domain name.

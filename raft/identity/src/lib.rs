@@ -35,4 +35,4 @@ pub use provider::crypto_provider;
 pub use subject::{DnsLabel, LabelError, Subject};
 pub use token::{Secret, Token, TokenError};
 pub use validity::{MIN_PLAUSIBLE_CLOCK_UNIX_S, Validity};
-pub use web_key::web_authority_key_pem;
+pub use web_key::{sftp_client_key, web_authority_key_pem};

@@ -1,4 +1,4 @@
-//! Derives the key of the web CA from that of the cluster CA.
+//! Derives the keys of the web CA and of the SFTP client from that of the cluster CA.
 //!
 //! Both nodes and every backup have the cluster CA's key, so they agree on the web CA without an exchange. HKDF is
 //! one-way: the web CA's key reveals nothing about the key that admits members.
@@ -9,14 +9,38 @@ use ring::hkdf;
 
 /// The HKDF salt. Changing it would change the web CA of every cluster.
 const SALT: &[u8] = b"tandem web CA key 1";
+/// Changing this one would lock every cluster out of its SFTP servers.
+const SFTP_SALT: &[u8] = b"tandem SFTP key 1";
 
 /// The web CA's P-256 key in PEM; `None` if `cluster_ca_key_pem` is not a private key.
 pub fn web_authority_key_pem(cluster_ca_key_pem: &str) -> Option<String> {
-    derive_key(KeyPair::from_pem(cluster_ca_key_pem).ok()?.serialized_der())
+    derive_key(
+        SALT,
+        KeyPair::from_pem(cluster_ca_key_pem).ok()?.serialized_der(),
+    )
 }
 
-fn derive_key(secret: &[u8]) -> Option<String> {
-    let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, SALT).extract(secret);
+/// The P-256 key with which the nodes log in to SFTP servers: the private key in PEM, and the public key as in
+/// `authorized_keys` (RFC 5656 §3.1).
+pub fn sftp_client_key(cluster_ca_key_pem: &str) -> Option<(String, String)> {
+    const KIND: &str = "ecdsa-sha2-nistp256";
+    let pem = derive_key(
+        SFTP_SALT,
+        KeyPair::from_pem(cluster_ca_key_pem).ok()?.serialized_der(),
+    )?;
+    let (key, mut encoded) = (KeyPair::from_pem(&pem).ok()?, Vec::new());
+    for field in [KIND.as_bytes(), b"nistp256", key.public_key_raw()] {
+        encoded.extend(u32::try_from(field.len()).ok()?.to_be_bytes());
+        encoded.extend(field);
+    }
+    Some((
+        pem,
+        format!("{KIND} {}", data_encoding::BASE64.encode(&encoded)),
+    ))
+}
+
+fn derive_key(salt: &[u8], secret: &[u8]) -> Option<String> {
+    let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(secret);
     // One result in 2^32 is not below the order of the curve.
     let key = (0..=u8::MAX).find_map(|attempt| {
         let (mut scalar, info) = ([0; 32], [attempt]);
@@ -38,7 +62,7 @@ mod tests {
     /// Browsers have imported the result, so it must never change. OpenSSL computed the expected key.
     #[test]
     fn derivation_is_pinned() {
-        let key = KeyPair::from_pem(&derive_key(b"secret").unwrap()).unwrap();
+        let key = KeyPair::from_pem(&derive_key(SALT, b"secret").unwrap()).unwrap();
         assert_eq!(
             HEXLOWER.encode(key.public_key_raw()),
             "04b2fb8d4199d434ba0a0108131af30b799ef532c8aa2268d83b8ff4c5e67f08a52c009377631d37619e4d9f558464fb29dc64463c5805959a5ab910f05e523cf1"

@@ -2,7 +2,7 @@
 //!
 //! A local service sends from an internal address, and is translated like a host. Its replies match the session before
 //! any port forward, and no host's session can have the same port towards the same server. The service's kernel
-//! filters what it does not expect, so no policy applies.
+//! filters what it does not expect. Firewall rules apply only to the flows of the nodes' Linux.
 //!
 //! A standby opens no sessions. It sends from an address of its own with the port unchanged, which is safe because it
 //! forwards nothing.
@@ -76,6 +76,13 @@ impl<O: Outbox> LocalSender<'_, '_, O> {
         let path =
             path.inspect_err(|_| self.reset_connection_to_resolver(sender, &packet.ip, key))?;
         check_addresses(path.source_ip, key.dst.ip)?;
+        if let Some(rule) =
+            env.rule_for_router_flow(sender.service, key, (path.source_ip, path.next_hop), true)
+        {
+            let refusal = rule.action.drop_reason();
+            env.record_rule_hit((Giid::LOCALLY_ORIGINATED, None), key, rule, refusal);
+            refusal.map_or(Ok(()), Err)?;
+        }
         let Some(group) = path.group else {
             let src = Endpoint::new(path.source_ip, key.src.port);
             return self.output.transmit_local_service_packet(
@@ -199,10 +206,11 @@ impl<O: Outbox> LocalSender<'_, '_, O> {
                 offload: Offload::None,
                 stage: PipelineStage::LocalPacket,
             };
-            let _else_it_times_out =
-                self.output
-                    .punt()
-                    .punt_to_service(sender.service, uplink, &mut reset);
+            let _else_it_times_out = self.output.punt().punt_reply_to_service(
+                (sender.service, key.src.ip),
+                uplink,
+                &mut reset,
+            );
         }
     }
 }

@@ -31,8 +31,12 @@ impl<O: Outbox> LocalDelivery<'_, '_, O> {
         let mut leaving = session.translated_key(hit.direction);
         let service = match (is_opened_by_router(session), hit.direction) {
             (true, Direction::Reverse) => {
-                leaving.dst.ip = session.key(hit.direction).dst.ip;
-                Some(originating_local_service(session).ok_or(DropReason::NoService)?)
+                let internal =
+                    std::mem::replace(&mut leaving.dst.ip, session.key(hit.direction).dst.ip);
+                Some((
+                    originating_local_service(session).ok_or(DropReason::NoService)?,
+                    internal,
+                ))
             }
             (false, Direction::Forward) if session.hop(hit.direction).is_awaiting_route() => {
                 return Err(DropReason::NoRoute);

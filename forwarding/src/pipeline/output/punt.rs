@@ -2,6 +2,8 @@
 
 use std::net::Ipv4Addr;
 
+use std::net::IpAddr;
+
 use types::{DropReason, FlowKey, MacAddr, PacketSender, Protocol};
 use wire::{IpPacket, Payload, bfd, dhcpv6, ethernet, ndp, rewrite, router_discovery};
 
@@ -60,6 +62,7 @@ impl<O: Outbox> Punt<'_, O> {
         env.record_limit_hit(resource, taken.err());
         taken.map_err(|_| DropReason::PuntRateLimited)?;
         let punted = PuntedFrame {
+            opened_from: None,
             interface: plan.giid,
             frame: frame.to_vec(),
             offload: Offload::None,
@@ -119,7 +122,7 @@ impl<O: Outbox> Punt<'_, O> {
         if !matches!(flow.protocol, Protocol::TCP | Protocol::UDP) || flow.dst.ip != packet.ip.dst {
             return Ok(false);
         }
-        if self.punt_to_service(PuntService::OutboundClient, interface, packet)? {
+        if self.punt_to_service(PuntService::HttpChallenge, interface, packet)? {
             return Ok(true);
         }
         if self.punt_to_service(PuntService::Dns, interface, packet)? {
@@ -138,18 +141,18 @@ impl<O: Outbox> Punt<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<bool, DropReason> {
-        self.punt_with_checks(service, interface, packet, true)
+        self.punt_with_checks(service, interface, packet, None)
     }
 
     /// Passes on a reply in a session that `service` has opened. A service-route can choose a tunnel that has no route
     /// to the server, so there the session replaces the reverse path check.
     pub(in crate::pipeline) fn punt_reply_to_service(
         &self,
-        service: PuntService,
+        (service, opened_from): (PuntService, IpAddr),
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<bool, DropReason> {
-        self.punt_with_checks(service, interface, packet, !interface.plan.is_tunnel)
+        self.punt_with_checks(service, interface, packet, Some(opened_from))
     }
 
     fn punt_with_checks(
@@ -157,7 +160,7 @@ impl<O: Outbox> Punt<'_, O> {
         service: PuntService,
         interface: &Interface,
         packet: &mut Packet<'_>,
-        checks_reverse_path: bool,
+        opened_from: Option<IpAddr>,
     ) -> Result<bool, DropReason> {
         let (env, plan, punt) = (self.env, &interface.plan, &self.env.shared.punt_dispatcher);
         let subscribers = punt.subscribers.load();
@@ -189,16 +192,18 @@ impl<O: Outbox> Punt<'_, O> {
         if is_subject_to_firewall(service, &flow) {
             env.check_firewall_for_local_input(interface, packet, default)?;
         }
-        if matches!(
-            service,
-            PuntService::Dns | PuntService::Host | PuntService::OutboundClient | PuntService::Hook
-        ) {
+        if opened_from.is_some()
+            || matches!(
+                service,
+                PuntService::Dns | PuntService::Host | PuntService::HttpChallenge
+            )
+        {
             check_addresses(flow.src.ip, flow.dst.ip)?;
             if env.topology.is_router_address(flow.src.ip) || env.topology.is_broadcast(flow.src.ip)
             {
                 return Err(DropReason::MartianSource);
             }
-            if checks_reverse_path {
+            if opened_from.is_none() || !plan.is_tunnel {
                 env.decider().reply_hop(interface, &flow)?;
             }
         }
@@ -212,6 +217,7 @@ impl<O: Outbox> Punt<'_, O> {
             interface: plan.giid,
             frame: frame.to_vec(),
             offload,
+            opened_from,
         };
         let queued = subscriber.try_enqueue(sender, punted);
         env.record_limit_hit(service.rate_limit_resource_label(), queued.err().flatten());
@@ -276,5 +282,6 @@ fn is_for_ipv6_client(packet: &Packet<'_>) -> bool {
 /// Whether firewall rules apply to `flow`, which is for the local `service`. DHCP, routing protocols and the answers of
 /// upstream resolvers are exempt.
 pub(in crate::pipeline) fn is_subject_to_firewall(service: PuntService, flow: &FlowKey) -> bool {
-    service == PuntService::Host || service == PuntService::Dns && flow.dst.port == DNS_PORT
+    matches!(service, PuntService::Host | PuntService::HttpChallenge)
+        || service == PuntService::Dns && flow.dst.port == DNS_PORT
 }

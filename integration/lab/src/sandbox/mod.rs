@@ -201,7 +201,26 @@ fn run_as_sandbox_init() -> Result<ExitCode, SandboxError> {
         Err(errno) => return Err(SandboxError::Mount(errno)),
     }
     let directory = std::env::var_os(RUN_DIRECTORY_ENV_VAR).ok_or(SandboxError::NoDirectory)?;
+    use_resolver_of_the_nodes(Path::new(&directory))?;
     supervise(reexec_command("inside", Path::new(&directory))?)
+}
+
+/// Replaces the machine's resolvers with the one that each node has for its Linux, so that no query is addressed to a server
+/// outside the lab.
+fn use_resolver_of_the_nodes(directory: &Path) -> Result<(), SandboxError> {
+    let (file, nothing) = (directory.join("resolv.conf"), None::<&str>);
+    std::fs::write(&file, "nameserver 198.19.237.53\noptions timeout:2\n")
+        .map_err(|_| SandboxError::NoDirectory)?;
+    match nix::mount::mount(
+        Some(&file),
+        "/etc/resolv.conf",
+        nothing,
+        MsFlags::MS_BIND,
+        nothing,
+    ) {
+        Ok(()) | Err(Errno::ENOENT) => Ok(()),
+        Err(errno) => Err(SandboxError::Mount(errno)),
+    }
 }
 
 /// A command that re-executes this program, with its arguments, as the sandbox stage `name`.

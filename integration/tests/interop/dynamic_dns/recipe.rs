@@ -1,4 +1,4 @@
-//! Installs the scripts of `docs/operate/dynamic-dns.md`, read from that page, and runs the servers that they update.
+//! Installs two address hooks that update a name, and runs their servers. BIND has the zone of the manual.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -17,28 +17,32 @@ use crate::gateway::run_on_host;
 
 const MANUAL: &str = include_str!("../../../../docs/operate/dynamic-dns.md");
 /// The address of the resolver, the zone's server and the HTTP service, behind the provider's gateway.
-pub(super) const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
+pub(crate) const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
 
-/// A code block of the page, with its files moved to `home`.
-pub(super) fn code_block(language: &str, index: usize, home: &Path) -> Result<String> {
-    let rest = MANUAL.split(&format!("```{language}\n")).nth(index + 1);
-    let (block, _) = rest
-        .and_then(|it| it.split_once("```"))
-        .context("no such code block")?;
+/// The hook that runs `update-dns`.
+pub(super) fn update_hook(home: &Path) -> String {
+    format!(
+        "[[hook]]\nevent = 'address'\ncommand = ['{}/update-dns']\n",
+        home.display()
+    )
+}
+
+fn with_files_in(home: &Path, text: &str) -> String {
     let directories = ["/etc/tandem", "/etc/bind", "/var/lib/bind"].iter();
-    Ok(directories.fold(block.to_owned(), |text, it| {
+    directories.fold(text.to_owned(), |text, it| {
         text.replace(it, &home.to_string_lossy())
-    }))
+    })
 }
 
 /// Writes the scripts `update-dns` and `update-http` and the files of the name server to `home`.
-pub(super) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
+pub(crate) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
     let server = &pair.network.server;
     run_on_host(server, &format!("ip address add {NAME_SERVER}/32 dev lo"))?;
-    for (index, name) in ["update-dns", "update-http"].into_iter().enumerate() {
-        // The lab's service has no certificate, and must not be reached through a proxy of the test machine.
-        let script = code_block("sh", index, home)?.replace("\"https:", "--noproxy '*' \"http:");
-        fs::write(home.join(name), script)?;
+    for (name, script) in [
+        ("update-dns", include_str!("update-dns.sh")),
+        ("update-http", include_str!("update-http.sh")),
+    ] {
+        fs::write(home.join(name), with_files_in(home, script))?;
         fs::set_permissions(home.join(name), fs::Permissions::from_mode(0o755))?;
     }
     fs::write(
@@ -50,7 +54,7 @@ pub(super) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
         run_on_host(server, "tsig-keygen office")?,
     )?;
     let zone = format!(
-        "$TTL 60\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A {NAME_SERVER}\ndyn AAAA {SERVER_V6}\n"
+        "$TTL 60\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A {NAME_SERVER}\ndyn AAAA {SERVER_V6}\nservers A {NAME_SERVER}\n"
     );
     fs::write(home.join("example.net.zone"), zone)?;
     let options = format!(
@@ -58,13 +62,17 @@ pub(super) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
             listen-on {{ {NAME_SERVER}; }}; listen-on-v6 {{ none; }}; }};\ncontrols {{ }};\n",
         home.display()
     );
+    let zone = MANUAL
+        .split("```named\n")
+        .nth(1)
+        .and_then(|it| it.split("```").next());
     Ok(fs::write(
         home.join("named.conf"),
-        options + &code_block("named", 0, home)?,
+        options + &with_files_in(home, zone.context("the manual has no zone")?),
     )?)
 }
 
-pub(super) fn start_named(pair: &Pair, home: &Path) -> Result<Process> {
+pub(crate) fn start_named(pair: &Pair, home: &Path) -> Result<Process> {
     let mut command = Command::new(packages::find_program("named")?);
     command
         .args(["-g", "-n", "1", "-c"])
@@ -82,7 +90,7 @@ pub(super) fn start_named(pair: &Pair, home: &Path) -> Result<Process> {
 }
 
 /// Waits until `address` is the site's only record of its family.
-pub(super) fn wait_for_record(pair: &Pair, address: &str) -> Result<()> {
+pub(crate) fn wait_for_record(pair: &Pair, address: &str) -> Result<()> {
     let kind = if address.contains(':') { "AAAA" } else { "A" };
     wait_for_dns_answer(
         &pair.network.server,
@@ -93,7 +101,7 @@ pub(super) fn wait_for_record(pair: &Pair, address: &str) -> Result<()> {
 }
 
 /// Gives the site a wrong address, as the hook of another active node could.
-pub(super) fn overwrite_record(pair: &Pair, home: &Path) -> Result<()> {
+pub(crate) fn overwrite_record(pair: &Pair, home: &Path) -> Result<()> {
     let commands = format!(
         "server {NAME_SERVER}\nzone example.net\nupdate delete office.example.net A\nupdate add office.example.net 60 A 192.0.2.99\nsend\n"
     );

@@ -1,4 +1,4 @@
-//! A pair from `tandem setup` with hooks. The nodes' Linux has no route to the provider.
+//! A pair from `tandem setup` with hooks.
 
 use std::fs;
 use std::path::Path;

@@ -74,7 +74,7 @@ pub(crate) fn wait_for_output(host: &Host, command: &str, expected: &str) -> Res
 }
 
 /// Mounts an empty tmpfs on `/run` for the test case. The sandbox has its own mount namespace.
-fn mount_private_run_dir() -> Result<()> {
+pub(crate) fn mount_private_run_dir() -> Result<()> {
     nix::mount::mount(
         Some("tmpfs"),
         "/run",

@@ -10,13 +10,14 @@ use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
+use super::clients::tcp::connect_once;
 use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
-use super::layout::SiteSpec;
+use super::layout::{INTERNET_HOST, SiteSpec};
 use super::properties::{MAX_OUTAGE, SiteInvariantChecker};
 use super::rig::SiteCluster;
 use super::schedule::{ACTIVE_SIDE, FaultRound};
-use super::services::Services;
+use super::services::{Services, WEB_PORT};
 use super::status::{self, NodeStatus, StatusPoller};
 use super::timeline::{elapsed_since, log_event};
 
@@ -205,7 +206,27 @@ impl<'a> SiteRun<'a> {
     pub(super) fn await_recovery(&mut self) -> Result<Side> {
         self.await_ha_status_protected()?;
         self.reopen_connections()?;
+        self.await_internet_for_linux()?;
         self.await_ha_status_protected()
+    }
+
+    /// Waits until both nodes' Linux reach the Internet. Only the plain sites can run a release, which lacks that.
+    fn await_internet_for_linux(&mut self) -> Result<()> {
+        let layout = self.cluster.topology.layout;
+        if !layout.uses_extended_config_file() && !layout.is_broadband() {
+            return Ok(());
+        }
+        let connect = || connect_once((INTERNET_HOST, WEB_PORT).into()).is_ok();
+        self.check_invariants_until("the Internet for the nodes' Linux", STEP_TIMEOUT, |run| {
+            let mut nodes = run
+                .cluster
+                .machines
+                .iter()
+                .filter(|it| it.member != Member::Witness);
+            nodes
+                .all(|it| it.instance.host.run(connect).unwrap_or(false))
+                .then_some(())
+        })
     }
 
     /// Waits until both nodes report the verdict `protected`, and returns the active side.

@@ -1,33 +1,27 @@
 //! `tandem backup`. It reads the node's files, because the API never returns secrets.
 
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
-use config::bootstrap::{Bootstrap, MemberAuthentication};
+use config::bootstrap::Bootstrap;
+use config::schema::access::BACKUP_RECIPIENT;
 use identity::backup;
 use identity::backup::BackupFiles;
 use runtime::files;
 use runtime::files::ReadAccess;
 use serde_json::{Value, json};
+use tokio::process::Command;
 
 use super::node_toml::read_bootstrap;
 use super::{CommandOutput, print_command_result};
 use crate::client_command::block_on_client;
 use crate::running_copy;
 
-// The names of the files inside a backup.
-pub(super) const NODE_TOML_FILE: &str = "node.toml";
-pub(super) const CONFIGURATION_FILE: &str = "restored.conf";
-pub(super) const CA_CERTIFICATE_FILE: &str = "ca.pem";
-pub(super) const CA_KEY_FILE: &str = "ca-key.pem";
-pub(super) const MEMBER_CERTIFICATE_FILE: &str = "member.pem";
-/// Name of the member's private key file. A backup has it only if the key is not in the certificate's file.
-pub(super) const MEMBER_KEY_FILE: &str = "member-key.pem";
-pub(super) const HEARTBEAT_KEY_FILE: &str = "heartbeat.key";
-
+const AGE_ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 /// How many times a backup reads the node's configuration file, which briefly lags behind a commit.
 const CONFIG_READ_ATTEMPTS: u32 = 10;
 const CONFIG_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +29,7 @@ const CONFIG_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The arguments of `tandem backup`.
 #[derive(Debug, Args)]
 pub struct BackupArgs {
-    /// The file to write. An earlier backup is replaced; any other file is not.
+    /// The file to write, or '-' for standard output. An earlier backup is replaced; any other file is not.
     file: PathBuf,
     /// The node's bootstrap file.
     #[arg(long, value_name = "FILE", default_value = "/etc/tandem/node.toml")]
@@ -55,19 +49,49 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
         !bootstrap.is_witness(),
         "a witness holds no configuration; run 'tandem backup' on a node"
     );
-    let file = args.file.display();
-    let metadata = args.file.metadata().ok();
-    let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
-    ensure!(
-        is_empty || read_backup(&args.file).is_ok(),
-        "{file} exists and is not a valid backup; choose another name"
-    );
+    let (file, is_stream) = (args.file.display(), is_standard_stream(&args.file));
+    if is_stream {
+        ensure!(
+            !args.json,
+            "--json needs a file, because the backup takes standard output"
+        );
+        ensure!(
+            !io::stdout().is_terminal(),
+            "standard output is a terminal; redirect it"
+        );
+    } else {
+        let metadata = args.file.metadata().ok();
+        let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
+        let is_backup = |text: String| text.starts_with(AGE_ARMOR) || backup::decode(&text).is_ok();
+        ensure!(
+            is_empty || read_text(&args.file).is_ok_and(is_backup),
+            "{file} exists and is not a valid backup; choose another name"
+        );
+    }
 
     let (configuration, revision) = running_configuration(&bootstrap).await?;
-    let mut content = read_key_files(&bootstrap)?;
-    content.insert(NODE_TOML_FILE.to_owned(), files::read(&args.config)?);
-    content.insert(CONFIGURATION_FILE.to_owned(), configuration);
-    files::replace(&args.file, &backup::encode(&content), ReadAccess::Owner)
+    // A configuration that this build cannot load must still be saved, so only its syntax matters.
+    let recipients =
+        config::parse(&configuration).map_or_default(|it| it.entry_names(BACKUP_RECIPIENT.name));
+    let mut text = context::backup::collect(&bootstrap, &args.config, configuration)?;
+    let advice = if recipients.is_empty() {
+        "The file holds private keys. Keep it off this machine, and protect it like a password."
+    } else {
+        text = remote::program::age_encrypt(&recipients, &text).await?;
+        "The file is encrypted. To restore it, you need the private key of a backup-recipient."
+    };
+    if is_stream {
+        let mut output = io::stdout();
+        output
+            .write_all(text.as_bytes())
+            .and_then(|()| output.flush())
+            .context("cannot write to standard output")?;
+        return Ok(CommandOutput {
+            text: String::new(),
+            json: Value::Null,
+        });
+    }
+    files::replace(&args.file, &text, ReadAccess::Owner)
         .map_err(|error| error.source)
         .with_context(|| format!("cannot write {file}"))?;
 
@@ -77,57 +101,40 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
     };
     Ok(CommandOutput {
         text: format!(
-            "Saved cluster {} with {which} in {file}.\nThe file holds private keys. Keep it off this machine, and protect it like a password.\n",
+            "Saved cluster {} with {which} in {file}.\n{advice}\n",
             bootstrap.cluster_name
         ),
-        json: json!({ "cluster": bootstrap.cluster_name.as_str(), "file": file.to_string(), "revision": revision }),
+        json: json!({ "cluster": bootstrap.cluster_name.as_str(), "file": file.to_string(), "revision": revision, "encrypted": !recipients.is_empty() }),
     })
 }
 
-/// Reads a backup file and verifies its integrity.
-pub(super) fn read_backup(file: &Path) -> Result<BackupFiles> {
-    let context = || format!("cannot use {}", file.display());
-    backup::decode(&cli::read_regular_file(file, backup::MAX_BACKUP_BYTES).with_context(context)?)
-        .with_context(context)
+fn is_standard_stream(file: &Path) -> bool {
+    file == Path::new("-")
 }
 
-/// Whether a file of the data directory is a certificate of the HTTPS API.
-pub(super) fn is_api_certificate(name: &str) -> bool {
-    name.rsplit_once('.').is_some_and(|(stem, extension)| {
-        (stem == "api" || stem.starts_with("api-")) && ["pem", "crt"].contains(&extension)
-    })
+/// The armor of age makes a file a little over a third larger.
+fn read_text(file: &Path) -> Result<String> {
+    let limit = backup::MAX_BACKUP_BYTES * 3 / 2;
+    if is_standard_stream(file) {
+        return Ok(config::text_file::read_text(io::stdin(), limit)?);
+    }
+    Ok(cli::read_regular_file(file, limit)?)
 }
 
-fn read_key_files(bootstrap: &Bootstrap) -> Result<BackupFiles> {
-    let mut content = BackupFiles::new();
-    if let MemberAuthentication::Tls {
-        ca,
-        certificate,
-        key,
-        authority_key,
-        heartbeat_key_file,
-    } = &bootstrap.member_authentication
-    {
-        for (name, path) in [
-            (CA_CERTIFICATE_FILE, Some(ca)),
-            (CA_KEY_FILE, authority_key.as_ref()),
-            (MEMBER_CERTIFICATE_FILE, Some(certificate)),
-            (MEMBER_KEY_FILE, (key != certificate).then_some(key)),
-            (HEARTBEAT_KEY_FILE, heartbeat_key_file.as_ref()),
-        ] {
-            if let Some(path) = path {
-                content.insert(name.to_owned(), files::read(path)?);
-            }
+/// Reads a backup file, decrypts it with the key in the file `identity` if necessary, and verifies its integrity.
+pub(super) fn read_backup(file: &Path, identity: Option<&Path>) -> Result<BackupFiles> {
+    let read = || {
+        let mut text = read_text(file)?;
+        if text.starts_with(AGE_ARMOR) {
+            let identity = identity
+                .context("it is encrypted; name the file from age-keygen with --identity")?;
+            let mut age = Command::new("age");
+            age.args(["--decrypt", "--identity"]).arg(identity);
+            text = block_on_client(remote::program::run(&mut age, text.as_bytes()))?;
         }
-    }
-    for entry in bootstrap.data_directory.read_dir()? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if let Some(name) = name.to_str().filter(|it| is_api_certificate(it)) {
-            content.insert(name.to_owned(), files::read(&entry.path())?);
-        }
-    }
-    Ok(content)
+        anyhow::Ok(backup::decode(&text)?)
+    };
+    read().with_context(|| format!("cannot use {}", file.display()))
 }
 
 /// Reads the configuration that the node has saved on disk. Also returns its revision, if the node confirms that it is

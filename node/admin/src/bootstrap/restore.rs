@@ -20,17 +20,20 @@ use serde_json::json;
 use toml::{Table, Value};
 use types::MembershipVersion;
 
-use super::backup::{
-    CA_CERTIFICATE_FILE, CA_KEY_FILE, CONFIGURATION_FILE, HEARTBEAT_KEY_FILE,
-    MEMBER_CERTIFICATE_FILE, MEMBER_KEY_FILE, NODE_TOML_FILE,
-};
 use super::{CommandOutput, IDENTITY_DIR, backup, node_toml, print_command_result};
+use context::backup::{
+    CA_CERTIFICATE_FILE, CA_KEY_FILE, CONFIGURATION_FILE, HEARTBEAT_KEY_FILE,
+    MEMBER_CERTIFICATE_FILE, MEMBER_KEY_FILE, NODE_TOML_FILE, is_api_certificate,
+};
 
 /// The arguments of `tandem restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// A file written by `tandem backup`.
+    /// A file written by `tandem backup`, or '-' for standard input.
     file: PathBuf,
+    /// The file from age-keygen that decrypts an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
     /// The member that this machine becomes: either node, or the witness.
     #[arg(long, value_name = "NAME")]
     node: String,
@@ -50,7 +53,7 @@ pub fn run(args: &RestoreArgs) -> ExitCode {
 }
 
 fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
-    let mut content = backup::read_backup(&args.file)?;
+    let mut content = backup::read_backup(&args.file, args.identity.as_deref())?;
     let saved = bootstrap::read(required_file(&content, NODE_TOML_FILE)?)
         .map_err(|problems| invalid_backup_error(NODE_TOML_FILE, &problems))?;
     let valid = config::load_committed(required_file(&content, CONFIGURATION_FILE)?)
@@ -113,7 +116,7 @@ fn adapt_files_for_member(
             "the backup has no CA key, so it restores only the node that wrote it"
         );
     }
-    content.retain(|name, _| is_source || !backup::is_api_certificate(name));
+    content.retain(|name, _| is_source || !is_api_certificate(name));
     if member.kind == MemberKind::Witness {
         content.retain(|name, _| {
             [NODE_TOML_FILE, CA_CERTIFICATE_FILE, MEMBER_CERTIFICATE_FILE].contains(&name.as_str())
@@ -209,7 +212,7 @@ fn write_restored_files(
     let identity = directory.join(IDENTITY_DIR);
     let folder_of = |name: &str| match name {
         CONFIGURATION_FILE => directory,
-        _ if backup::is_api_certificate(name) => data_directory,
+        _ if is_api_certificate(name) => data_directory,
         _ => &identity,
     };
     let others = content.iter().filter(|(name, _)| *name != NODE_TOML_FILE);

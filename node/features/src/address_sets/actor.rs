@@ -10,9 +10,10 @@ use runtime::{Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
 use types::Instant;
 
+use super::AddressSets;
 use super::fetcher::FetcherThread;
 use super::state::{AddressListIndex, AddressSetState, FetchedAddressList, SourceKey};
-use super::{AddressSets, lookups};
+use crate::outbound::Link;
 
 /// The minimum time between two address-set updates, each of which makes the data plane revalidate all sessions.
 const MIN_SET_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,8 +26,6 @@ pub(super) const MAILBOX_CAPACITY: usize = 64;
 pub(super) enum AddressSetMessage {
     /// The configuration, the DNS servers or a redundancy group's role has changed.
     Reconfigure,
-    /// A lookup of a single name has started or ended.
-    LookupsChanged,
     /// The addresses that this node has fetched for a list or host name. The reply is an error if they exceed the total
     /// range limit.
     Fetched(
@@ -52,7 +51,7 @@ pub(super) struct AddressSetActor {
     pub(super) dhcp_learned_resolvers: watch::Receiver<Vec<IpAddr>>,
     pub(super) state: AddressSetState,
     pub(super) published: AddressSets,
-    pub(super) lookups: watch::Receiver<lookups::PendingLookups>,
+    pub(super) link: Link,
     pub(super) mailbox: Mailbox<AddressSetMessage>,
     pub(super) sender: MailboxSender<AddressSetMessage>,
     pub(super) role_changes: watch::Receiver<()>,
@@ -72,7 +71,6 @@ impl Actor for AddressSetActor {
         tokio::select! {
             message = self.mailbox.next() => message,
             Some(result) = ended => Some(AddressSetMessage::FetcherEnded(result)),
-            Ok(()) = self.lookups.changed() => Some(AddressSetMessage::LookupsChanged),
             Ok(()) = self.ctx.running_config.changed() => Some(AddressSetMessage::Reconfigure),
             Ok(()) = self.dhcp_learned_resolvers.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
             Ok(()) = self.role_changes.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
@@ -97,7 +95,7 @@ impl Actor for AddressSetActor {
             self.handle_message(message, now);
         }
         self.fetcher_restart_at.take_if(|at| now >= *at);
-        let has_work = !self.state.source_settings.is_empty() || !self.lookups.get().is_empty();
+        let has_work = !self.state.source_settings.is_empty();
         let should_fetch = self.ctx.roles.is_active() && has_work;
         if !should_fetch {
             self.state.fetch_results.clear();
@@ -112,7 +110,7 @@ impl Actor for AddressSetActor {
             self.fetcher = Some(FetcherThread::start(
                 &self.ctx,
                 state,
-                self.lookups.clone(),
+                self.link.clone(),
                 self.sender.clone(),
             ));
         }
@@ -127,7 +125,6 @@ impl AddressSetActor {
         let state = &mut self.state;
         match message {
             AddressSetMessage::Reconfigure => self.apply_running_config(),
-            AddressSetMessage::LookupsChanged => {}
             AddressSetMessage::Fetched(key, copy, reply) => {
                 drop(reply.send(state.store_fetched(&key, copy)));
             }

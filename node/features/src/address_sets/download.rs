@@ -1,35 +1,23 @@
 //! Downloads and parses an address list over HTTP or HTTPS.
 
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES};
-use futures::FutureExt as _;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use hyper::client::conn::http1;
 use hyper::{Request, Response, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use session::policy::{Range, address_ranges};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::resolver::Resolver;
+use crate::outbound::Resolver;
 
 /// The time limit for a whole download, including redirects.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(5);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time limit for the TLS handshake, for the response header and for each chunk of the body.
+/// The time limit for the response header, and for each chunk of the body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The delay between connection attempts to successive server addresses (RFC 8305 §5).
-const CONNECT_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-const MAX_ADDRESSES_PER_FAMILY: usize = 4;
 const MAX_REDIRECTS: usize = 5;
-const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 enum DownloadResponse {
     AddressList(Vec<Range>),
@@ -83,59 +71,19 @@ fn resolve_redirect(base: &Uri, location: &str) -> Result<Uri> {
 }
 
 async fn connect_and_get(resolver: &Resolver, uri: &Uri) -> Result<DownloadResponse> {
-    let is_tls = uri.scheme_str() == Some("https");
-    let host = uri.host().context("the URL has no host")?;
-    let host = host.trim_matches(['[', ']']);
-    let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let addresses = match host.parse::<IpAddr>() {
-        Ok(address) => vec![address],
-        Err(_) => resolver.resolve(host).await?.0,
-    };
-    let mut attempts = Vec::new();
-    for is_ipv4 in [true, false] {
-        let family = addresses.iter().filter(|it| it.is_ipv4() == is_ipv4);
-        for &address in family.take(MAX_ADDRESSES_PER_FAMILY) {
-            let delay = CONNECT_ATTEMPT_DELAY * u32::try_from(attempts.len())?;
-            let attempt = async move {
-                tokio::time::sleep(delay).await;
-                let server = SocketAddr::new(address, port);
-                resolver.connector.connect_tcp(server).await
-            };
-            attempts.push(attempt.boxed());
-        }
-    }
-    let connected = timeout(CONNECT_TIMEOUT, futures::future::select_ok(attempts)).await;
-    let connected = connected.map_err(|_| anyhow!("no answer on port {port}"))?;
-    let ((stream, _admission), others) = connected?;
-    drop(others);
-    if !is_tls {
-        return send_get_request(stream, uri).await;
-    }
-    let ca_file = std::env::var("SSL_CERT_FILE").unwrap_or_else(|_| SYSTEM_CA_FILE.to_owned());
-    let connector = telemetry::tls_connector(&ca_file, None, "http/1.1").await;
-    let name = ServerName::try_from(host.to_owned())?;
-    let handshake = connector.map_err(anyhow::Error::msg)?.connect(name, stream);
-    send_get_request(with_idle_timeout(handshake).await??, uri).await
+    let (response, _connection) =
+        with_idle_timeout(remote::http::open(resolver, &[], get_request(uri)?)).await??;
+    read_response(response, uri.host().unwrap_or_default()).await
 }
 
-async fn send_get_request(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    uri: &Uri,
-) -> Result<DownloadResponse> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let mut tasks = JoinSet::new();
-    tasks.spawn(connection);
-    let host = uri.host().unwrap_or_default();
-    let port = uri.port().map_or_default(|it| format!(":{it}"));
-    let query = uri.query().map_or_default(|it| format!("?{it}"));
-    let agent = concat!("tandem/", env!("CARGO_PKG_VERSION"));
-    let request = Request::get(format!("{}{query}", uri.path()))
-        .header(header::HOST, format!("{host}{port}"))
-        .header(header::USER_AGENT, agent)
+fn get_request(uri: &Uri) -> Result<Request<Bytes>> {
+    let request = Request::get(uri)
         .header(header::ACCEPT, "*/*")
-        .header(header::ACCEPT_ENCODING, "identity")
-        .body(Empty::<Bytes>::new())?;
-    let response = with_idle_timeout(sender.send_request(request)).await??;
+        .header(header::ACCEPT_ENCODING, "identity");
+    Ok(request.body(Bytes::new())?)
+}
+
+async fn read_response(response: Response<Incoming>, host: &str) -> Result<DownloadResponse> {
     let status = response.status();
     if let Some(location) = response.headers().get(header::LOCATION)
         && status.is_redirection()
@@ -222,7 +170,12 @@ mod tests {
                 server.write_all(text.as_bytes()).await.unwrap();
             };
             let uri = "http://a.example?v=4".parse().unwrap();
-            match tokio::join!(send_get_request(client, &uri), serve).0 {
+            let get = async {
+                let (response, _connection) =
+                    remote::http::send_on(client, get_request(&uri)?).await?;
+                read_response(response, "a.example").await
+            };
+            match tokio::join!(get, serve).0 {
                 Ok(reply) => assert!(
                     error.is_empty()
                         && matches!(reply, DownloadResponse::AddressList(it) if it.len() == 1),

@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use config::fetched::copy::FetchInfo;
 use context::NodeContext;
-use forwarding::PuntHandle;
 use runtime::{Clock, MailboxSender, watch};
 use session::policy::{RangeSet, address_key};
 use tokio::sync::{Semaphore, oneshot};
@@ -17,10 +16,8 @@ use types::Instant;
 
 use super::AddressSetMessage;
 use super::download::download_list;
-use super::lookups::{PendingLookups, serve_lookups};
-use super::resolver::{NoAddress, Resolver};
 use super::state::{AddressSetState, FetchedAddressList, SourceKey, SourceSettings};
-use crate::local_services::DataPlaneConnector;
+use crate::outbound::{Link, NoAddress, Resolver};
 
 /// The minimum and maximum delay before a failed fetch is retried. The delay doubles after each failure.
 const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
@@ -44,13 +41,13 @@ impl FetcherThread {
     pub(super) fn start(
         ctx: &NodeContext,
         state: watch::Receiver<AddressSetState>,
-        lookups: watch::Receiver<PendingLookups>,
+        link: Link,
         owner: MailboxSender<AddressSetMessage>,
     ) -> Self {
         let ((stop, stopped), (done, ended)) = (oneshot::channel(), oneshot::channel());
-        let (punt, clock) = (ctx.data_plane.punt(), ctx.clock);
+        let clock = ctx.clock;
         let body = move || {
-            let result = run_fetcher_thread(punt, state, lookups, owner, clock, stopped);
+            let result = run_fetcher_thread(state, link, owner, clock, stopped);
             drop(done.send(result));
         };
         let thread = std::thread::Builder::new().name("address-sets".to_owned());
@@ -72,9 +69,8 @@ impl FetcherThread {
 }
 
 fn run_fetcher_thread(
-    punt: PuntHandle,
     state: watch::Receiver<AddressSetState>,
-    lookups: watch::Receiver<PendingLookups>,
+    link: Link,
     actor_mailbox: MailboxSender<AddressSetMessage>,
     clock: Clock,
     stopped: oneshot::Receiver<()>,
@@ -83,11 +79,9 @@ fn run_fetcher_thread(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let (connector, carry) = DataPlaneConnector::enter_namespace(punt).await?;
-        let lookups = serve_lookups(connector.clone(), lookups);
         let servers = Vec::new();
         let fetcher = Fetcher {
-            resolver: Resolver { connector, servers },
+            resolver: Resolver { link, servers },
             state,
             actor_mailbox,
             clock,
@@ -95,9 +89,7 @@ fn run_fetcher_thread(
             lookup_permits: Arc::new(Semaphore::new(PARALLEL_LOOKUPS)),
         };
         tokio::select! {
-            error = carry => Err(error.into()),
             () = fetcher.run_refresh_tasks() => Ok(()),
-            () = lookups => Ok(()),
             _ = stopped => Ok(()),
         }
     })

@@ -1,7 +1,7 @@
 //! Runs a hook in private namespaces whose only link leads to the data plane.
 //!
-//! The node's Linux has no address on the uplinks, and often no other way to the Internet. In these namespaces, a
-//! program uses the router's routes and resolvers, and each of its connections has a session.
+//! In these namespaces, a program uses the router's routes and resolvers even if the node has a management network, and
+//! no firewall rule applies to it.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -12,14 +12,16 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use config::bootstrap::Hook;
 use forwarding::{LocalFlowOrigin, PuntHandle, PuntService, PuntSocket};
+use ipnet::IpNet;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use runtime::daemon::{Namespace, mount_tmpfs};
 
-use super::client_link::create_link;
 use super::hook_process::execute_hook;
+use super::netlink::{Netlink, Veth};
 use super::service_link::deliver_to_linux;
 
-/// The hook's source addresses. They differ from those of `client_link`, so that the two never have the same flow.
+/// The IPv6 minimum, so that the hook needs no path MTU discovery.
+const MTU: u16 = 1_280;
 const IPV4_SOURCE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 19, 240, 2));
 const IPV6_SOURCE: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 2));
 const HOOK_FLOW_ORIGIN: LocalFlowOrigin = LocalFlowOrigin {
@@ -80,6 +82,27 @@ fn open_link(has_ipv6: bool) -> Result<PuntSocket> {
         create_link(&[IPV4_SOURCE]).await
     })?;
     PuntSocket::open(ifindex).context("cannot open a packet socket")
+}
+
+/// Creates a veth pair with `addresses` in this thread's private namespace, and routes all packets of their families to
+/// it. Returns the device index of the data plane's end.
+async fn create_link(addresses: &[IpAddr]) -> Result<u32> {
+    let veth = Veth {
+        linux_device: "client",
+        data_plane_device: "punt",
+        mtu: MTU,
+        addresses: addresses.iter().copied().map(IpNet::from).collect(),
+        is_noarp_and_link_scoped: true,
+    };
+    let netlink = Netlink::open()?;
+    let [inner, outer] = netlink.ensure_veth(&veth).await?;
+    netlink.set_loopback_up().await?;
+    for address in addresses {
+        let any_source = IpNet::new(*address, 0)?.trunc();
+        let adding = netlink.add_source_route(any_source, inner, MTU, false);
+        adding.await?;
+    }
+    Ok(outer)
 }
 
 /// Makes the programs in the calling thread's mount namespace use `resolvers`. It writes nothing to a disk.

@@ -24,29 +24,29 @@ const ROUTING_TABLE_ID: u32 = 7_400;
 const RULE_PRIORITY: u32 = 74;
 
 /// A veth pair between Linux and the data plane.
-pub(super) struct Veth<'a> {
+pub(crate) struct Veth<'a> {
     /// The name of the veth end that Linux uses. Its MAC address is the same on both nodes.
-    pub(super) linux_device: &'a str,
-    pub(super) data_plane_device: &'a str,
-    pub(super) mtu: u16,
+    pub(crate) linux_device: &'a str,
+    pub(crate) data_plane_device: &'a str,
+    pub(crate) mtu: u16,
     /// The addresses of the veth end that Linux uses.
-    pub(super) addresses: BTreeSet<IpNet>,
+    pub(crate) addresses: BTreeSet<IpNet>,
     /// Whether Linux uses no ARP on this link, and does not select its addresses as a source on other links.
-    pub(super) is_noarp_and_link_scoped: bool,
+    pub(crate) is_noarp_and_link_scoped: bool,
 }
 
-pub(super) struct Netlink {
-    handle: Connection,
+pub(crate) struct Netlink {
+    pub(crate) handle: Connection,
 }
 
 impl Netlink {
-    pub(super) fn open() -> Result<Self> {
+    pub(crate) fn open() -> Result<Self> {
         let handle = Connection::open().context("cannot open a netlink socket")?;
         Ok(Self { handle })
     }
 
     /// Creates or repairs `veth`, and returns the device indexes of its Linux end and its data plane end.
-    pub(super) async fn ensure_veth(&self, veth: &Veth<'_>) -> Result<[u32; 2]> {
+    pub(crate) async fn ensure_veth(&self, veth: &Veth<'_>) -> Result<[u32; 2]> {
         let (linux, data_plane) = (veth.linux_device, veth.data_plane_device);
         if if_nametoindex(linux).is_err() || if_nametoindex(data_plane).is_err() {
             self.delete_device(data_plane).await?;
@@ -73,7 +73,7 @@ impl Netlink {
         Ok(ends)
     }
 
-    pub(super) async fn set_loopback_up(&self) -> Result<()> {
+    pub(crate) async fn set_loopback_up(&self) -> Result<()> {
         self.handle
             .set_loopback_up()
             .await
@@ -81,7 +81,7 @@ impl Netlink {
     }
 
     /// Deletes a device, if it exists, and with it its peer, addresses and routes.
-    pub(super) async fn delete_device(&self, name: &str) -> Result<()> {
+    pub(crate) async fn delete_device(&self, name: &str) -> Result<()> {
         let Ok(index) = if_nametoindex(name) else {
             return Ok(());
         };
@@ -121,7 +121,7 @@ impl Netlink {
     }
 
     /// Routes packets from `source` to the device `index`. An existing route is changed only if `replace` is set.
-    pub(super) async fn add_source_route(
+    pub(crate) async fn add_source_route(
         &self,
         source: IpNet,
         index: u32,
@@ -155,7 +155,7 @@ impl Netlink {
     }
 
     /// Deletes the routing rule for packets from `source`, if it exists.
-    pub(super) async fn delete_rule(&self, source: IpNet) {
+    pub(crate) async fn delete_rule(&self, source: IpNet) {
         let _may_not_exist = self.handle.rule().del(source_rule(source)).execute().await;
     }
 }
@@ -189,7 +189,9 @@ fn configured_address(message: &AddressMessage) -> Option<IpNet> {
     })
 }
 
-fn ignore_already_exists(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+pub(crate) fn ignore_already_exists(
+    result: Result<(), rtnetlink::Error>,
+) -> Result<(), rtnetlink::Error> {
     match result {
         Err(rtnetlink::Error::NetlinkError(error))
             if error.to_io().kind() == io::ErrorKind::AlreadyExists =>

@@ -126,7 +126,7 @@ pub(super) async fn delete_service_link() -> Result<()> {
 }
 
 /// Sends a packet to Linux, with its destination replaced by the `internal` address.
-pub(super) fn deliver_to_linux(
+pub(crate) fn deliver_to_linux(
     socket: &mut PuntSocket,
     mut punted: PuntedFrame,
     internal: impl Fn(IpAddr) -> Option<IpAddr>,
@@ -144,7 +144,7 @@ pub(super) fn deliver_to_linux(
 
 /// Rewrites a packet's addresses and ports to `flow`. In an ICMP error, the quoted packet gets the reverse of `flow`,
 /// and the IP header gets `outer`.
-fn translate_packet(
+pub(crate) fn translate_packet(
     frame: &mut [u8],
     ip: &IpPacket,
     outer: (IpAddr, IpAddr),

@@ -38,9 +38,31 @@ pub enum RequestCommand {
     /// Acknowledge alarms.
     #[command(subcommand)]
     Alarms(AlarmsRequest),
+    /// Test the receivers of notifications.
+    #[command(subcommand)]
+    Notifications(NotificationsRequest),
     /// Reset counters.
     #[command(subcommand)]
     Stats(StatsRequest),
+}
+
+/// Subcommands of `tandem request notifications`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum NotificationsRequest {
+    /// Send a test message from this node, and fail unless each receiver accepts it.
+    #[command(
+        after_help = "Examples:\n  tandem request notifications test\n  tandem request notifications test noc --node b"
+    )]
+    Test {
+        /// The name of one receiver; by default all.
+        receiver: Option<String>,
+        /// The text of the message.
+        #[arg(long)]
+        text: Option<String>,
+        /// The options common to all requests.
+        #[command(flatten)]
+        options: RequestOptions,
+    },
 }
 
 /// Subcommands of `tandem request ha`.
@@ -182,6 +204,7 @@ impl RequestCommand {
                 DhcpRequest::Renew { options, .. } | DhcpRequest::Release { options, .. },
             )
             | Self::Uplink(UplinkRequest::Reconnect { options, .. })
+            | Self::Notifications(NotificationsRequest::Test { options, .. })
             | Self::Stats(StatsRequest::Clear(options))
             | Self::Routing(RoutingRequest::Restart(options)) => options,
             Self::Cluster(ClusterRequest::DropCandidate(args)) => &args.options,

@@ -2,15 +2,16 @@
 
 use clap::Subcommand;
 use proto::ops::{
-    ShowAlarmsRequest, ShowCertificateRequest, ShowClientsRequest, ShowClusterRequest,
-    ShowConfigHistoryRequest, ShowDhcpRequest, ShowDropsRequest, ShowFirewallRequest,
-    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
-    ShowHaRequest, ShowInterfacesRequest, ShowMulticastRequest, ShowNatRequest,
-    ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest,
-    ShowReachabilityRequest, ShowRecentDropsRequest, ShowRedundancyGroupsRequest,
-    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowServicesRequest,
-    ShowSessionRecordsRequest, ShowStatsRequest, ShowTenantsRequest, ShowTunnelsRequest,
-    ShowUplinksRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowAlarmsRequest, ShowBackupRequest, ShowCertificateRequest, ShowClientsRequest,
+    ShowClusterRequest, ShowConfigHistoryRequest, ShowDhcpRequest, ShowDropsRequest,
+    ShowDynamicDnsRequest, ShowFirewallRequest, ShowHaDriftRequest, ShowHaExplainRequest,
+    ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest,
+    ShowMulticastRequest, ShowNatRequest, ShowNeighborsRequest, ShowNotificationsRequest,
+    ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowReachabilityRequest,
+    ShowRecentDropsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRoutingRequest,
+    ShowServicePathsRequest, ShowServicesRequest, ShowSessionRecordsRequest, ShowStatsRequest,
+    ShowTenantsRequest, ShowTimeRequest, ShowTunnelsRequest, ShowUplinksRequest,
+    ShowVersionRequest, ShowVrrpRequest,
 };
 
 use super::{CliOutput, ShowQuery, combined, requests};
@@ -658,6 +659,38 @@ Examples:
   tandem show certificate
   tandem show certificate --pem > tandem.crt")]
     Certificate(CertificateArgs),
+    /// Show the time sources of the node's chrony
+    ///
+    /// Columns:
+    ///   - State: selected, usable or unusable.
+    ///   - Detail: The stratum, and how far the clock is ahead of the source.
+    #[command(verbatim_doc_comment)]
+    #[command(after_help = "Examples:\n  tandem show time")]
+    Time(ShowOptions),
+    /// Show the receivers of notifications, and the reported alarms
+    ///
+    /// Columns:
+    ///   - State: ok, pending or failed.
+    ///   - Detail: The number of queued messages.
+    #[command(verbatim_doc_comment)]
+    #[command(after_help = "Examples:\n  tandem show notifications")]
+    Notifications(ShowOptions),
+    /// Show the dynamic DNS names, and their last updates
+    ///
+    /// Columns:
+    ///   - State: ok, pending or failed.
+    ///   - Detail: The published addresses.
+    #[command(verbatim_doc_comment)]
+    #[command(after_help = "Examples:\n  tandem show dynamic-dns")]
+    DynamicDns(ShowOptions),
+    /// Show the destinations of backups, and the router's SFTP key
+    ///
+    /// Columns:
+    ///   - State: ok, pending or failed.
+    ///   - Detail: The last uploaded file.
+    #[command(verbatim_doc_comment)]
+    #[command(after_help = "Examples:\n  tandem show backup")]
+    Backup(ShowOptions),
     /// Show IGMP and MLD interfaces and group memberships
     ///
     /// Columns:
@@ -988,6 +1021,10 @@ impl ShowCommand {
             | Self::Neighbors(options)
             | Self::Uplinks(options)
             | Self::Tunnels(options)
+            | Self::Time(options)
+            | Self::Notifications(options)
+            | Self::DynamicDns(options)
+            | Self::Backup(options)
             | Self::Faults(options)
             | Self::Ip(IpView::Route { options, .. })
             | Self::Reachability(options)
@@ -1199,6 +1236,10 @@ impl ShowCommand {
                 let reply = query.client.call(ShowCertificateRequest {}).await?;
                 view::certificate_to_trust(reply).map(CliOutput::from)
             }
+            Self::Time(_) => query.show(ShowTimeRequest {}).await,
+            Self::Notifications(_) => query.show(ShowNotificationsRequest {}).await,
+            Self::DynamicDns(_) => query.show(ShowDynamicDnsRequest {}).await,
+            Self::Backup(_) => query.show(ShowBackupRequest {}).await,
             Self::Certificate(_) => query.show(ShowCertificateRequest {}).await,
             Self::Igmp(_) => query.render(ShowMulticastRequest {}, igmp_tables).await,
             Self::Pim(_) => query.render(ShowMulticastRequest {}, pim_tables).await,

@@ -164,8 +164,22 @@ impl CertificateSelector {
 
     fn refresh_custom(&mut self) -> Result<(), String> {
         let file = self.directory.join(CUSTOM_CERT_AND_KEY_FILE);
-        if let Some(certificate) = &mut self.custom {
-            certificate.reload_if_changed();
+        let own = self
+            .settings
+            .certificates
+            .own
+            .as_ref()
+            .map(|it| it.0.as_bytes());
+        self.custom
+            .take_if(|it| own.map_or(it.file.is_none(), |pem| pem != it.pem));
+        if let Some(pem) = own {
+            if self.custom.is_none() {
+                let loaded = CustomCertificate::from_pem(pem.to_vec(), None);
+                self.custom =
+                    Some(loaded.map_err(|error| format!("cannot use own-certificate: {error}"))?);
+            }
+        } else if let Some(certificate) = &mut self.custom {
+            certificate.reload_if_changed(&file);
         } else if file.exists() {
             let loaded = CustomCertificate::load(&file)
                 .map_err(|error| format!("cannot use {}: {error}", file.display()))?;

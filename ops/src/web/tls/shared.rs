@@ -56,7 +56,7 @@ impl LoadedCertificate {
     fn load(record: Record) -> Result<Self, Box<dyn Error>> {
         let pem = record.pem.as_bytes();
         if matches!(record.subject, Subject::Server(_)) {
-            super::acceptor_for(pem)?;
+            super::certified_key(pem)?;
         }
         Ok(Self {
             certificate: Certificate::all_from_pem(pem)?

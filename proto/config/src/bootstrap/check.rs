@@ -21,14 +21,19 @@ const MAX_SOCKET_PATH_BYTES: usize = 107;
 
 const DEFAULT_FRR_DIRECTORY: &str = "/usr/lib/frr";
 const DEFAULT_DNSMASQ_PROGRAM: &str = "/usr/sbin/dnsmasq";
+const DEFAULT_CHRONY_SOCKET: &str = "/run/chrony/chronyd.sock";
+/// Debian's `chrony.conf` reads the sources in this directory.
+const DEFAULT_CHRONY_SOURCES: &str = "/run/chrony-dhcp/tandem.sources";
 const DEFAULT_SNMPD_PROGRAM: &str = "/usr/sbin/snmpd";
 
-const OPTIONAL_PATH_KEYS: [&str; 5] = [
+const OPTIONAL_PATH_KEYS: [&str; 7] = [
     "configuration",
     "api-socket",
     "frr-directory",
     "dnsmasq-program",
     "snmpd-program",
+    "chrony-socket",
+    "chrony-sources",
 ];
 
 /// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::resolve_paths`] resolves them.
@@ -58,8 +63,15 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     if data_directory.is_none() {
         root.report_if_missing(file, "data-directory", "write data-directory = \"PATH\"");
     }
-    let [configuration, api_socket, frr_directory, dnsmasq, snmpd] =
-        OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
+    let [
+        configuration,
+        api_socket,
+        frr_directory,
+        dnsmasq,
+        snmpd,
+        chrony,
+        sources,
+    ] = OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
     let unchecked = root.read_strings(file, "unchecked-devices");
     let store: Option<StorageEngineSetting> = part::read_keyword(&mut root, file, "store");
     let port: Option<PacketSocketSetting> = part::read_keyword(&mut root, file, "port");
@@ -90,6 +102,8 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         frr_directory: frr_directory
             .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
         snmpd_program: snmpd.map_or_else(|| DEFAULT_SNMPD_PROGRAM.into(), |path| path.value),
+        chrony_socket: chrony.map_or_else(|| DEFAULT_CHRONY_SOCKET.into(), |it| it.value),
+        chrony_sources: sources.map_or_else(|| DEFAULT_CHRONY_SOURCES.into(), |it| it.value),
         dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
         devices_without_link_probes: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: sorted_by_id(members),

@@ -9,7 +9,8 @@ use crate::schema::{
 };
 
 /// The lists whose entries log in to the router or connect to it.
-static ACCOUNTS: [&Branch; 5] = [
+static ACCOUNTS: [&Branch; 6] = [
+    &access::BACKUP_RECIPIENT,
     &access::USER,
     &directory::DIRECTORY_GROUP,
     &access::API_KEY,

@@ -29,6 +29,7 @@ section! {
         ROLE;
         USER;
         API_KEY => api_keys: Vec<ApiKey>;
+        BACKUP_RECIPIENT => backup_recipients: Vec<String>;
         LDAP;
         OPENID;
     }
@@ -156,4 +157,13 @@ pub(super) fn roles_of(user: &Block, access: &Block) -> Result<Vec<Role>, Proble
         .filter(is_assigned)
         .map(Role::from_block)
         .collect()
+}
+
+branches! {
+    /// A key for which backups are encrypted. Its holder can read all secrets in them, and join the cluster.
+    BACKUP_RECIPIENT = list("backup-recipient").since(ClusterVersion::V18) {
+        /// The public key that age-keygen prints.
+        BACKUP_RECIPIENT_KEY = leaf("key", Kind::AgeRecipient);
+        DESCRIPTION;
+    }
 }

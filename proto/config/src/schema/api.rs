@@ -7,8 +7,10 @@ use types::Name;
 use types::stat::Metric;
 
 use super::authority::NAME;
+use super::certificate::{ACME, OWN_CERTIFICATE};
 use super::declare::{choice, flag, leaf, number};
 use super::{DESCRIPTION, Kind};
+use crate::valid::{Acme, ServerCertificate};
 
 section! {
     /// Settings of the HTTPS API, which are the same on both nodes.
@@ -63,6 +65,8 @@ section! {
         PROMETHEUS_ENABLED = flag("prometheus").default("false") => prometheus_enabled: bool;
         TRUSTED_PREFIX => trusted_prefixes: Vec<IpNet>;
         ALLOWED_ORIGIN => allowed_origins: Vec<String>;
+        OWN_CERTIFICATE => own_certificate: Option<ServerCertificate>;
+        ACME => acme: Option<Acme>;
     }
 }
 

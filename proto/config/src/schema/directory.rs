@@ -21,7 +21,7 @@ section! {
         LDAP_TLS = choice::<LdapTls>("tls").default("ldaps") => tls: LdapTls;
         /// The servers' TCP port; by default 636 for ldaps, and 389 for starttls.
         LDAP_PORT = number("port", 1, 65_535) => port: Option<u16>;
-        DIRECTORY_CA => authorities: Vec<Der>;
+        SERVER_AUTHORITY => authorities: Vec<Der>;
         /// The account with which the router searches; without it, the search is anonymous.
         BIND_DN = leaf("bind-dn", Kind::Text) => bind_dn: Option<String>;
         /// The password of that account.
@@ -62,7 +62,7 @@ section! {
         CLIENT_ID = leaf("client-id", Kind::Text).required() => client_id: String;
         /// The secret of that registration; a public client has none.
         CLIENT_SECRET = leaf("client-secret", Kind::Credential) => client_secret: Option<Secret>;
-        DIRECTORY_CA => authorities: Vec<Der>;
+        SERVER_AUTHORITY => authorities: Vec<Der>;
         /// A scope to request besides openid and profile, such as groups; repeat the line for several.
         OPENID_SCOPE = leaf("scope", Kind::Text).repeatable() => scopes: Vec<String>;
         /// The claim that names the user in the audit trail.
@@ -78,8 +78,8 @@ section! {
     }
 }
 
-/// The authorities that a directory's certificate must come from.
-pub static DIRECTORY_CA: super::Leaf = leaf("ca-certificate", Kind::Certificate)
+/// The authorities that a server's certificate must come from.
+pub static SERVER_AUTHORITY: super::Leaf = leaf("ca-certificate", Kind::Certificate)
     .repeatable()
     .help("An authority that may sign the server's certificate; without any, those that the system trusts.");
 

@@ -8,12 +8,12 @@ use super::ChangeImpact::Flow;
 use super::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS, read_transports};
 use super::declare::{choice, flag, leaf};
 use super::dhcp::{DHCP_SERVER, DHCP_SERVER_SETTINGS};
-use super::interface::{ADDRESS, IP_ADDRESS};
+use super::interface::{ADDRESS, IP_ADDRESS, SERVES_NTP};
 use super::{DESCRIPTION, Kind};
 use crate::candidate::Block;
 use crate::keyword::{keywords, parse_keyword};
 use crate::problem::Problem;
-use crate::valid::{AccessPolicy, ProtocolPortMatch};
+use crate::valid::{AccessPolicy, AccessSource, Permission, ProtocolPortMatch};
 
 section! {
     /// A service, such as SSH, that runs in the node's Linux and is offered on a network-interface of the router.
@@ -110,6 +110,24 @@ pub(super) fn read_host_services(interface: &Block) -> Result<Vec<HostService>, 
         {
             services.push(HostService::from_block(block, kind, address)?);
         }
+    }
+    // An entry of the operator restricts the service, so the flag adds none beside it.
+    let is_general_ntp = |it: &HostService| it.kind == HostServiceType::Ntp && it.address.is_none();
+    if interface.is_true(&SERVES_NTP) && !services.iter().any(is_general_ntp) {
+        let everybody = ["0.0.0.0/0", "::/0"].map(|all| AccessPolicy {
+            source: AccessSource {
+                tenant: None,
+                prefix: all.parse().ok(),
+            },
+            permission: Permission::Allow,
+        });
+        services.push(HostService {
+            is_enabled: true,
+            kind: HostServiceType::Ntp,
+            address: None,
+            transports: Vec::new(),
+            access_policies: everybody.into(),
+        });
     }
     services.sort_by_key(|it| (it.address.is_none(), it.kind));
     Ok(services)

@@ -168,6 +168,8 @@ section! {
         DHCP_RELAY = leaf("dhcp-relay", Kind::Address).repeatable();
         /// Whether the router answers DNS queries that arrive on this interface.
         DNS_FORWARDER = flag("dns-forwarder").default("false") => dns_forwarder: bool;
+        /// Whether the router serves the time to all hosts on this interface, and announces that by DHCP.
+        SERVES_NTP = flag("ntp-server").default("false").since(types::ClusterVersion::V18) => serves_ntp: bool;
         /// A name of your choice; mDNS is relayed between the interfaces that have the same one.
         MDNS_RELAY = leaf("mdns-relay", Kind::Name).repeatable().disturbs(Flow) => mdns_relay_groups: Vec<Name>;
         /// The tenant of traffic that arrives here; by default the global tenant.

@@ -91,6 +91,10 @@ pub enum Kind {
     Certificate,
     /// The private key of a certificate in PEM or base64.
     CertificateKey,
+    /// A mail address without a display name.
+    MailAddress,
+    /// An X25519 public key of age.
+    AgeRecipient,
     /// The algorithms of an IKE or ESP proposal, in strongSwan's notation.
     Proposal,
     /// A percentage from 0 to 100, with up to two decimals.
@@ -183,6 +187,8 @@ impl Kind {
             Self::AddressOrHostName => tunnel::check_address_or_host_name(text),
             Self::Certificate => tunnel::check_certificate(text),
             Self::CertificateKey => tunnel::check_certificate_key(text),
+            Self::MailAddress => management::check_mail_address(text),
+            Self::AgeRecipient => management::check_age_recipient(text),
             Self::Proposal => tunnel::parse_proposal(text).map(drop),
             Self::Hash(method) => management::check_hash(text, method),
             Self::Url => management::check_url(text),
@@ -229,6 +235,8 @@ impl Kind {
             Self::PrivateKey | Self::CertificateKey => "private key in base64".to_owned(),
             Self::AddressOrHostName => "IP address, DNS name".to_owned(),
             Self::Certificate => "certificate in base64".to_owned(),
+            Self::MailAddress => "mail address".to_owned(),
+            Self::AgeRecipient => "age1…".to_owned(),
             Self::Proposal => "algorithms, joined by -".to_owned(),
             Self::PublicKey => "public key in base64".to_owned(),
             Self::BitRate => "rate: 800kbit, 20mbit, 1.5gbit".to_owned(),

@@ -10,13 +10,16 @@ use super::ChangeImpact::Flow;
 use super::alarm::OVERLOAD_ALARM_THRESHOLDS;
 use super::api::API;
 use super::authority::NAME;
+use super::backup::BACKUP;
 use super::declare::{flag, leaf, number};
 use super::dns::{DNS, DNS_SERVER};
+use super::dynamic_dns::DYNAMIC_DNS;
 use super::firewall::enabled_rules;
 use super::metrics::METRICS;
 use super::multicast::read_igmp_mld_interfaces;
 use super::nat::{NAT_POOL, NAT_RULE};
 use super::node::NODE;
+use super::notifications::NOTIFICATIONS;
 use super::peer::read_adjacencies;
 use super::peer_keys::PEER;
 use super::port_forward::PORT_FORWARD;
@@ -25,14 +28,16 @@ use super::routing::{HA, ROUTING, read_protocols, read_static_routes};
 use super::service_route::{PROBE_PROFILE, SERVICE_ROUTE, read_service_routes};
 use super::snmp::SNMP;
 use super::telemetry::OPENTELEMETRY;
+use super::time::TIME;
 use super::tunnel::TUNNEL;
 use super::{DESCRIPTION, Kind};
 use crate::candidate::Block;
 use crate::key_pair::PrivateKey;
 use crate::problem::Problem;
 use crate::valid::{
-    Adjacency, Api, Collector, DnsOverrides, IgmpMldInterface, Monitoring, NatPool, NatRule, Node,
-    Peer, RedundancyGroup, RoutingProtocols, ServiceRoute, Snmp, StaticRoute, Tunnel,
+    Adjacency, Api, Backups, Collector, DnsOverrides, DynamicDns, IgmpMldInterface, Monitoring,
+    NatPool, NatRule, Node, Notifications, Peer, RedundancyGroup, RoutingProtocols, ServiceRoute,
+    Snmp, StaticRoute, Time, Tunnel,
 };
 use crate::validate::peer::peering_name;
 use crate::validate::view;
@@ -79,6 +84,10 @@ section! {
         API => api: Api;
         OPENTELEMETRY => otlp_collector: Option<Collector>;
         SNMP => snmp: Snmp;
+        TIME => time: Time;
+        NOTIFICATIONS => notifications: Option<Notifications>;
+        DYNAMIC_DNS => dynamic_dns: Vec<DynamicDns>;
+        BACKUP => backups: Option<Backups>;
     }
 
     /// Limits and timeouts of the session table.

@@ -279,10 +279,6 @@ fn check_denial_can_apply(rule: &Block, findings: &mut Findings) {
     let has_only = |leaf: &'static Leaf, is_exempt: &dyn Fn(&str) -> bool| {
         rule.has(leaf) && rule.value_texts(leaf).all(is_exempt)
     };
-    if has_only(&SOURCE, &|it| it == "router") {
-        let reason = "it has no effect: rules do not apply to the router's own traffic";
-        findings.error(rule.leaf_problem(&SOURCE, reason, "delete the rule"));
-    }
     let is_no_request =
         |text: &str| IcmpType::parse(text).is_ok_and(|it| it.v4 != Some(8) && it.v6 != Some(128));
     if has_only(&ICMP_TYPE, &is_no_request) {

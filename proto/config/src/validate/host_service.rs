@@ -11,6 +11,7 @@ use crate::findings::Findings;
 use crate::keyword;
 use crate::schema::authority::{PROTOCOL, PROTOCOL_AND_PORTS, TENANT};
 use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
+use crate::schema::interface::SERVES_NTP;
 use crate::schema::node::API_ADDRESS;
 use crate::valid::{HostService, HostServiceType, TransportProtocol};
 
@@ -72,7 +73,9 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
 
 fn check_reserved_prefix_overlap(node: &Node<'_>, findings: &mut Findings) {
     let is_known = |it: &Block| keyword::parse_keyword::<HostServiceType>(it.key()).is_some();
-    if !node_host_services(node).any(is_known) {
+    if !node_host_services(node).any(is_known)
+        && !node.interfaces().any(|it| it.block.is_true(&SERVES_NTP))
+    {
         return;
     }
     for address in node.interfaces().flat_map(|it| &it.addresses) {

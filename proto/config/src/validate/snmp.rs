@@ -6,12 +6,12 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::parse_keyword;
-use crate::schema::Leaf;
 use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
 use crate::schema::router::SYSTEM;
 use crate::schema::snmp::{
     AUTHENTICATION_PASSWORD, COMMUNITY, CONTACT, LOCATION, PRIVACY_PASSWORD, SNMP, SNMP_USER,
 };
+use crate::schema::{Branch, Leaf};
 use crate::valid::HostServiceType;
 
 /// RFC 3414 §11.2 sets the minimum.
@@ -67,7 +67,11 @@ fn check_values(snmp: &Block, findings: &mut Findings) {
             "choose another community",
         ));
     }
-    for user in snmp.blocks(&SNMP_USER) {
+    check_users(snmp, &SNMP_USER, findings);
+}
+
+pub(super) fn check_users(snmp: &Block, users: &'static Branch, findings: &mut Findings) {
+    for user in snmp.blocks(users) {
         check_length(user, &AUTHENTICATION_PASSWORD, PASSWORD_LENGTHS, findings);
         check_length(user, &PRIVACY_PASSWORD, PASSWORD_LENGTHS, findings);
         if user.key().len() > MAX_USER_NAME_LENGTH || user.key().starts_with('-') {
@@ -76,7 +80,7 @@ fn check_values(snmp: &Block, findings: &mut Findings) {
             findings.error(user.block_problem("it cannot be the name of an SNMP user", next_step));
         }
     }
-    if let Some(user) = snmp.blocks(&SNMP_USER).nth(MAX_USERS) {
+    if let Some(user) = snmp.blocks(users).nth(MAX_USERS) {
         findings.error(user.block_problem(
             format!("there are more than {MAX_USERS} users"),
             "remove some",

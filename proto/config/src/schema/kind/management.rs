@@ -115,6 +115,32 @@ pub(super) fn check_header_value(text: &str) -> Result<(), InvalidValue> {
     require(is_valid, reason, next_step)
 }
 
+/// Accepts the addresses of RFC 5321 §4.1.2 that need no quoting.
+pub(super) fn check_mail_address(text: &str) -> Result<(), InvalidValue> {
+    let is_atom = |atom: &str| {
+        let is_allowed =
+            |it: u8| it.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&it);
+        !atom.is_empty() && atom.bytes().all(is_allowed)
+    };
+    let is_valid = text.split_once('@').is_some_and(|(local, domain)| {
+        local.len() <= 64
+            && local.split('.').all(is_atom)
+            && !domain.ends_with('.')
+            && super::term::check_host_name(domain).is_ok()
+    });
+    let next_step = "type one such as noc@example.org, without a name or angle brackets";
+    require(is_valid, "it is not a mail address", next_step)
+}
+
+/// Any other prefix would make age run a plugin.
+pub(super) fn check_age_recipient(text: &str) -> Result<(), InvalidValue> {
+    let is_valid = text.starts_with("age1")
+        && bech32::decode(text)
+            .is_ok_and(|(prefix, key)| prefix.as_str() == "age" && key.len() == 32);
+    let next_step = "type the public key that age-keygen prints, which starts with age1";
+    require(is_valid, "it is not a public key of age", next_step)
+}
+
 /// RFC 4226 §4 requires at least 128 bits.
 pub(super) fn check_totp_secret(text: &str) -> Result<(), InvalidValue> {
     let secret = data_encoding::BASE32_NOPAD.decode(text.as_bytes());
