@@ -119,7 +119,9 @@ fn start_peer_server(
         peer_handlers: &mut peer_handlers,
     };
     peer_calls::register(&mut setup, api, operators);
-    peer_handlers.start(&api.view, subsystem)
+    let driver = features::rollout::Driver::new(api.view.features.rollout.clone(), api.clone());
+    setup.spawn("rollout", driver);
+    peer_handlers.start(&api.view.cluster, api.view.clock, subsystem)
 }
 
 fn start_monitoring_and_web_api(
@@ -215,7 +217,7 @@ fn start_subsystems(
         roles,
         running_config: running.subscribe(),
     };
-    start_fabric(&node, heartbeat_key, subsystem);
+    start_ha_links(&node, heartbeat_key, subsystem);
     let parts = SharedHandles {
         node,
         data_plane_process_params: process,
@@ -275,7 +277,7 @@ fn start_roles(
     local::start_redundancy(planned, alone, gates, data_plane, clock, subsystem)
 }
 
-fn start_fabric(node: &NodeContext, heartbeat_key: &SharedHmacKey, subsystem: &mut Subsystem) {
+fn start_ha_links(node: &NodeContext, heartbeat_key: &SharedHmacKey, subsystem: &mut Subsystem) {
     let NodeContext {
         bootstrap,
         cluster,
@@ -290,6 +292,13 @@ fn start_fabric(node: &NodeContext, heartbeat_key: &SharedHmacKey, subsystem: &m
             plan::redundancy::ha_link_forwarding_plan(bootstrap, group, heartbeat_key, incarnation);
         if let Err(error) = data_plane.fabric().start(&fabric, subsystem) {
             tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
+        }
+        if bootstrap.ha_links.is_empty() {
+            let links = crate::redundancy::first_peer::DefaultHaLinks {
+                node: node.clone(),
+                are_open: false,
+            };
+            subsystem.spawn_actor("default HA links", node.clock, links);
         }
     }
 }

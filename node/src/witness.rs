@@ -22,6 +22,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         .context("cannot start Raft on this witness")?;
     let seeds = MemberListWriter::new(file, bootstrap.local_id, &cluster.control);
     subsystem.spawn_actor("node.toml", clock, seeds);
+    let mut handlers = context::peer::server::PeerHandlers::default();
+    features::rollout::agent::serve(&mut handlers, &bootstrap.data_directory);
+    handlers.start(&cluster, clock, &mut subsystem)?;
     tracing::info!(cluster = %bootstrap.cluster_name, "witness votes");
     let removal = RemovalWatch::new(bootstrap, &cluster.control);
     shutdown::run_until_stopped(subsystem, removal, None, None).await

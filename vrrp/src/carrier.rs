@@ -29,19 +29,19 @@ const POLLS_PER_DEVICE_SEARCH: u32 = 10;
 pub(crate) fn poll_carriers(
     probe: &LinkStateQuery,
     events: &LinkEvents,
-    ha_links: &[HaLinkPlan],
     requests: &DriverRequests,
     shutdown: &Shutdown,
 ) {
     // Without a short time slice, a busy machine only reports a loss later.
     let _slower = set_min_time_slice();
-    let mut ha_carriers = vec![HaCarrier::default(); ha_links.len()];
+    let mut ha_carriers = vec![HaCarrier::default(); types::MAX_HA_LINKS];
     // A driver that has never reported a carrier may be unable to.
     let mut had_carrier = BTreeSet::new();
     let mut follows_event = false;
     while !shutdown.is_requested() {
         // The HA links are read first and reported last, so that the heartbeat thread knows of all simultaneous losses.
-        let polled = ha_carriers.iter_mut().zip(ha_links);
+        let ha_links = requests.ha_links.load_full();
+        let polled = ha_carriers.iter_mut().zip(ha_links.iter());
         let ha_losses: Vec<_> = polled.map(|(it, link)| it.poll_loss(link, probe)).collect();
         let settings = requests.settings();
         let devices: BTreeSet<_> = settings.members.iter().map(|it| &it.plan.device).collect();

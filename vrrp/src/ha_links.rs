@@ -15,7 +15,7 @@ use wire::heartbeat::{Codec, DecodeError, HeartbeatFields};
 
 use crate::event::Event;
 use crate::link::{HeartbeatFreshness, LinkTracker};
-use crate::plan::{GroupPlan, StartError};
+use crate::plan::{GroupPlan, HaLinkPlan, StartError};
 use crate::status::LinkStatus;
 
 use failure_detection::FailureDetector;
@@ -72,11 +72,9 @@ pub(crate) struct HaLinks {
 impl HaLinks {
     /// Opens a socket for each link. `boot` identifies this incarnation of the process.
     pub(crate) fn open(plan: &GroupPlan, boot: u64) -> Result<Self, StartError> {
-        let links = plan.links.iter().map(|link| HaLink::open(link, boot));
-        let links = links.collect::<Result<_, _>>()?;
         let key = plan.heartbeat_key.clone();
-        Ok(Self {
-            links,
+        let mut links = Self {
+            links: Vec::new(),
             peer: plan.peer,
             codec: Codec::new(&plan.cluster_name, plan.group.as_str(), key),
             interval: plan.heartbeat_interval(),
@@ -90,7 +88,16 @@ impl HaLinks {
             wrong_signature_at: None,
             next_send_at: Instant::START,
             datagram: Vec::with_capacity(256),
-        })
+        };
+        links.add(&plan.links)?;
+        Ok(links)
+    }
+
+    pub(crate) fn add(&mut self, plans: &[HaLinkPlan]) -> Result<(), StartError> {
+        for plan in plans {
+            self.links.push(HaLink::open(plan, self.boot)?);
+        }
+        Ok(())
     }
 
     /// Sets the expected peer. If it is a different node, all state from the previous peer's heartbeats is discarded.

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use runtime::{Clock, MailboxSender, Subsystem};
-use types::{ClusterVersion, Epoch, EpochGate, Giid, NodeId, PerGroup, SwitchoverReason};
+use types::{
+    ClusterVersion, Epoch, EpochGate, Giid, MAX_HA_LINKS, NodeId, PerGroup, SwitchoverReason,
+};
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
 use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
@@ -16,7 +18,9 @@ use crate::event::Event;
 use crate::link_checks::LinkCheckPlan;
 use crate::member::Member;
 use crate::monitor::LinkMonitor;
-use crate::plan::{GroupPlan, GroupSettings, MemberPlan, StartError, TrackedNeighborPlan};
+use crate::plan::{
+    GroupPlan, GroupSettings, HaLinkPlan, MemberPlan, StartError, TrackedNeighborPlan,
+};
 use crate::socket::{LinkEvents, LinkStateQuery};
 use crate::status::GroupStatus;
 
@@ -66,8 +70,10 @@ pub(crate) struct DriverRequests {
     pub(crate) active_role_requested_back: AtomicBool,
     /// The devices that [`crate::carrier`] has found without a carrier.
     pub(crate) devices_without_carrier: ArcSwap<Vec<String>>,
+    /// The HA links. They change only once, from none to those of a peer that joins.
+    pub(crate) ha_links: ArcSwap<Vec<HaLinkPlan>>,
     /// For each HA link, whether [`crate::carrier`] has found a carrier loss that the thread has not handled yet.
-    pub(crate) lost_ha_carriers: Vec<AtomicBool>,
+    pub(crate) lost_ha_carriers: [AtomicBool; MAX_HA_LINKS],
     pub(crate) link_check_plan: ArcSwap<LinkCheckPlan>,
     pub(crate) wake_fd: EventFd,
 }
@@ -93,7 +99,8 @@ impl DriverRequests {
             injected_fault: AtomicU32::new(u32::MAX),
             active_role_requested_back: AtomicBool::new(false),
             devices_without_carrier: ArcSwap::default(),
-            lost_ha_carriers: plan.links.iter().map(|_| AtomicBool::new(false)).collect(),
+            ha_links: ArcSwap::from_pointee(plan.links.clone()),
+            lost_ha_carriers: Default::default(),
             link_check_plan: ArcSwap::default(),
             wake_fd: EventFd::from_value_and_flags(0, flags)?,
         })
@@ -188,6 +195,14 @@ impl VrrpGroupHandle {
     pub fn set_expected_peer(&self, peer: Option<NodeId>) {
         let number = encode_peer(peer);
         if self.requests.expected_peer.swap(number, Ordering::AcqRel) != number {
+            self.wake();
+        }
+    }
+
+    /// Gives a group that has started without HA links its first ones.
+    pub fn add_ha_links(&self, links: Vec<HaLinkPlan>) {
+        if self.requests.ha_links.load().is_empty() {
+            self.requests.ha_links.store(Arc::new(links));
             self.wake();
         }
     }
@@ -363,7 +378,6 @@ pub fn start(
     };
     let name = THREAD_NAMES[plan.group_id];
     let shared = Arc::clone(&requests);
-    let ha_links = plan.links.clone();
     let driver = Driver::new(plan, group, members, monitor, shared, outputs)?;
     let status = driver.status();
     subsystem
@@ -374,13 +388,7 @@ pub fn start(
     let carrier_requests = Arc::clone(&requests);
     subsystem
         .spawn_thread("carrier", move |shutdown| {
-            crate::carrier::poll_carriers(
-                &probe,
-                &link_events,
-                &ha_links,
-                &carrier_requests,
-                &shutdown,
-            );
+            crate::carrier::poll_carriers(&probe, &link_events, &carrier_requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
     Ok(VrrpGroupHandle { requests, status })

@@ -11,7 +11,7 @@ use types::{Giid, Instant};
 
 use crate::control::context::DataPlaneContext;
 use crate::control::fabric_agent::FabricThread;
-use crate::fabric::FabricPlan;
+use crate::fabric::{FabricLink, FabricPlan};
 
 /// Starts the fabric, which relays frames between the two nodes over the HA links, and notifies it of link and role
 /// changes.
@@ -23,8 +23,16 @@ impl FabricHandle<'_> {
     pub fn start(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
         let now = self.0.factory.clock.now();
         self.0.shared.fabric.connect(plan, now)?;
-        let agent = FabricThread::new(Arc::clone(self.0), plan.links.len());
+        let agent = FabricThread::new(Arc::clone(self.0));
         subsystem.spawn_thread("fabric", move |shutdown| agent.run(&shutdown))
+    }
+
+    /// Gives a fabric that has started without HA links its first ones.
+    pub fn add_links(self, links: &[FabricLink]) -> io::Result<()> {
+        let channel = self.0.shared.fabric.peer_channel.get();
+        channel.map_or(Ok(()), |it| it.add_links(links))?;
+        self.recheck_links();
+        Ok(())
     }
 
     /// When the fabric was last known to work in both directions, or else when it was started. Meaningless with a
@@ -41,7 +49,7 @@ impl FabricHandle<'_> {
     /// frames.
     pub fn set_dead_ha_links(self, ends: &BTreeSet<IpAddr>) {
         let channel = self.0.shared.fabric.peer_channel.get();
-        for link in channel.iter().flat_map(|channel| &channel.links) {
+        for link in channel.iter().flat_map(|channel| channel.links()) {
             let is_dead = ends.contains(&link.remote.ip());
             link.is_dead.store(is_dead, Ordering::Relaxed);
         }

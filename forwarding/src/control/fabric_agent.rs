@@ -73,12 +73,12 @@ struct PortForRelayedFrames {
 }
 
 impl FabricThread {
-    pub(super) fn new(context: Arc<DataPlaneContext>, links: usize) -> Self {
+    pub(super) fn new(context: Arc<DataPlaneContext>) -> Self {
         Self {
             context,
             replay_window: ReplayWindow::default(),
             peer_sharing: None,
-            link_selector: LinkSelector::new(links),
+            link_selector: LinkSelector::new(types::MAX_HA_LINKS),
             has_advertised_links: false,
             has_usage_changed: false,
             next_poll_at: Instant::START,
@@ -115,7 +115,7 @@ impl FabricThread {
                 // Poll first: a received frame may be for an interface that uses its own link again.
                 continue;
             }
-            for (index, link) in channel.links.iter().enumerate() {
+            for (index, link) in channel.links().iter().enumerate() {
                 for _ in 0..RECEIVE_BATCH {
                     let Ok((length, from)) = link.socket.recv_from(&mut buffer) else {
                         break;
@@ -142,7 +142,7 @@ impl FabricThread {
     fn wait_for_input(&self, channel: &PeerChannel) {
         let rest = self.next_poll_at.saturating_since(self.now());
         let rest = rest.min(self.relayed_frames.poll_interval());
-        let sockets = channel.links.iter().map(|link| link.socket.as_fd());
+        let sockets = channel.links().iter().map(|link| link.socket.as_fd());
         let has_work = || channel.needs_recheck.load(Ordering::Acquire);
         channel.fabric_thread_waker.sleep(sockets, rest, has_work);
     }

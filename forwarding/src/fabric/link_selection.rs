@@ -52,7 +52,7 @@ impl LinkSelector {
         now: Instant,
     ) {
         let codec = &channel.codec;
-        for (link, activity) in channel.links.iter().zip(&self.0) {
+        for (link, activity) in channel.links().iter().zip(&self.0) {
             let is_receiving = is_within_keepalive_timeout(activity.last_received_at, now);
             codec.encode_interface_sharing(sharing, is_receiving, datagram);
             // A failed send is repeated at the next poll.
@@ -62,7 +62,7 @@ impl LinkSelector {
 
     /// Switches to the first working link if the selected one has failed.
     pub(crate) fn select_link(&self, channel: &PeerChannel, now: Instant) {
-        let links = channel.links.iter().zip(&self.0);
+        let links = channel.links().iter().zip(&self.0);
         let mut works = links.map(|(link, activity)| {
             is_within_keepalive_timeout(activity.last_two_way_at, now)
                 && !link.is_dead.load(Ordering::Relaxed)

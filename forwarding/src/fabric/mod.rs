@@ -87,7 +87,8 @@ pub(crate) struct InterfaceLinkUsage {
 
 /// The sockets and codec that connect this node to the other one.
 pub(crate) struct PeerChannel {
-    pub(crate) links: Vec<HaLinkSocket>,
+    /// Unset until the node has HA links.
+    links: OnceLock<Vec<HaLinkSocket>>,
     pub(crate) codec: Codec,
     /// The index of the HA link that carries frames.
     selected_link: AtomicUsize,
@@ -130,9 +131,8 @@ impl InterfaceLinkUsage {
 impl Fabric {
     /// Opens a socket on each HA link. Only the first call takes effect.
     pub(crate) fn connect(&self, plan: &FabricPlan, now: Instant) -> io::Result<()> {
-        let links: io::Result<Vec<_>> = plan.links.iter().map(HaLinkSocket::open).collect();
         let channel = PeerChannel {
-            links: links?,
+            links: OnceLock::new(),
             codec: Codec::new(
                 &plan.cluster_name,
                 &plan.redundancy_group_name,
@@ -145,6 +145,7 @@ impl Fabric {
             must_reannounce_addresses: AtomicBool::new(false),
             fabric_thread_waker: Waker::new()?,
         };
+        channel.add_links(&plan.links)?;
         let _once = self.peer_channel.set(channel);
         Ok(())
     }
@@ -184,8 +185,23 @@ impl Fabric {
         let selected = channel.selected_link.load(Ordering::Relaxed);
         let (codec, offload) = (&channel.codec, VnetHeader::encode_for_peer(offload));
         codec.encode_frame(purpose, offload, frame, datagram);
-        let link = channel.links.get(selected);
+        let link = channel.links().get(selected);
         link.is_some_and(|link| link.send(datagram))
+    }
+}
+
+impl PeerChannel {
+    pub(crate) fn links(&self) -> &[HaLinkSocket] {
+        self.links.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Opens a socket on each of `links`, unless the channel already has some.
+    pub(crate) fn add_links(&self, links: &[FabricLink]) -> io::Result<()> {
+        if self.links.get().is_none() && !links.is_empty() {
+            let sockets: io::Result<_> = links.iter().map(HaLinkSocket::open).collect();
+            let _once = self.links.set(sockets?);
+        }
+        Ok(())
     }
 }
 

@@ -378,6 +378,9 @@ fn routers_own_queries_fail_over_to_the_backup_uplink_despite_a_dns_redirect() {
 #[test]
 fn linux_sends_no_private_address_to_an_uplink() {
     let (mut bench, _forwarder) = bench_with_dns_forwarder(Vec::new());
+    let mut plan = bench.topology.plan.clone();
+    Arc::make_mut(&mut plan.site_networks).uplinks = [Giid(2), Giid(3)].into();
+    bench.reconfigure(plan);
     for (service, server, is_sent) in [
         (PuntService::Linux, "198.18.201.1", true),
         (PuntService::Linux, "10.0.0.5", false),

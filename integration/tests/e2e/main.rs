@@ -25,6 +25,7 @@ mod freeze;
 mod garbage;
 mod golden;
 mod groups;
+mod growth;
 mod health;
 mod hosts;
 mod icmp_errors;
@@ -90,6 +91,7 @@ const SUITES: &[Suite] = &[
     ("garbage", garbage::CASES),
     ("golden", golden::CASES),
     ("groups", groups::CASES),
+    ("growth", growth::CASES),
     ("health", health::CASES),
     ("hosts", hosts::CASES),
     ("icmp_errors", icmp_errors::CASES),

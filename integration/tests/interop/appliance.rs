@@ -5,6 +5,7 @@ mod certificates;
 mod linux;
 mod names;
 mod notifications;
+mod rollout;
 mod servers;
 mod time;
 
@@ -23,6 +24,9 @@ pub(crate) const CASES: &[Case] = &[
         .mark_as_slow(),
     case!(notifications::a_failing_receiver_is_reported_to_the_others_and_signs_of_life_arrive)
         .mark_as_slow(),
+    case!(rollout::an_upgrade_and_its_rollback_take_the_members_in_turn_under_traffic)
+        .mark_as_slow(),
+    case!(rollout::a_failed_step_stops_the_upgrade_before_the_active_node),
     case!(linux::both_nodes_reach_the_lan_and_the_internet_and_obey_the_firewall),
     case!(linux::both_nodes_reach_the_internet_by_dhcp_and_by_pppoe).mark_as_slow(),
     case!(time::the_nodes_take_and_serve_the_time),

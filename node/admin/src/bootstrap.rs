@@ -57,6 +57,8 @@ pub fn run_cluster_command(command: ClusterCommand) -> ExitCode {
         ClusterCommand::Replace(args) => MembersAction::Replace(args),
         ClusterCommand::Rotate(options) => MembersAction::Rotate(options),
         ClusterCommand::Status(options) => MembersAction::Status(options),
+        ClusterCommand::SetAddress(args) => MembersAction::SetAddress(args),
+        ClusterCommand::Reboot(args) => MembersAction::Reboot(args),
         ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
     };
     run_client_command(cli::run_members(asked))

@@ -29,6 +29,7 @@ pub mod notifications;
 pub mod outbound;
 pub mod peering;
 mod registry;
+pub mod rollout;
 pub mod routing;
 pub mod session_records;
 pub mod sessions;
@@ -82,7 +83,8 @@ registry::features! {
     ];
     dynamic_dns: dynamic_dns::DynamicDns = start(outbound.clone(), routing.watch()) answers [ShowDynamicDnsRequest];
     acme: acme::Acme = start(outbound.clone());
-    backups: backups::Backups = start(outbound.clone(), inputs.bootstrap_file) answers [ShowBackupRequest, DownloadBackupRequest];
+    backups: backups::Backups = start(outbound.clone(), inputs.bootstrap_file.clone()) answers [ShowBackupRequest, DownloadBackupRequest];
+    rollout: rollout::Rollout = start(inputs.bootstrap_file) answers [ShowRolloutRequest, StartRolloutRequest];
     node_files: node_files::NodeFiles = start();
     directories: directories::Directories = start(outbound.clone());
     multicast: multicast::Multicast = start(routing.watch()) answers [ShowMulticastRequest];

@@ -117,6 +117,22 @@ fn raft_member(from: &config::bootstrap::Member) -> Member {
     }
 }
 
+/// The HA links of the node `name` if it was given none; empty unless `members` has it and a peer.
+pub fn default_ha_links(name: &str, members: &[raft::Member]) -> Vec<config::bootstrap::HaLink> {
+    let nodes = members
+        .iter()
+        .filter(|it| it.kind == raft::MemberKind::Node);
+    let find = |is_own| {
+        nodes
+            .clone()
+            .find(|it| (it.name.as_str() == name) == is_own)
+    };
+    let both = find(true).zip(find(false));
+    both.map_or_default(|(own, peer)| {
+        config::bootstrap::HaLink::defaults(&own.addresses, &peer.addresses)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

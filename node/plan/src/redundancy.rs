@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use config::bootstrap::Bootstrap;
+use config::bootstrap::{Bootstrap, HaLink};
 use config::valid::{
     DeviceInterface, NetworkInterface, Node, RedundancyGroup, RevertPolicy, Router,
     StandbyFloodForwarding, Vrrp,
@@ -144,7 +144,7 @@ pub fn compile(
 
         peer,
         cluster_version,
-        links: heartbeat_links(bootstrap, group_id),
+        links: heartbeat_links(&bootstrap.ha_links, group_id),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
         cluster_name: bootstrap.cluster_name.to_string(),
@@ -243,13 +243,8 @@ pub fn ha_link_forwarding_plan(
     heartbeat_key: &SharedHmacKey,
     incarnation: u32,
 ) -> FabricPlan {
-    let links = bootstrap.ha_links.iter().map(|link| FabricLink {
-        local: link.local,
-        remote: link.remote,
-        device: link.device.clone(),
-    });
     FabricPlan {
-        links: links.collect(),
+        links: fabric_links(&bootstrap.ha_links),
         cluster_name: bootstrap.cluster_name.to_string(),
         redundancy_group_name: group.to_string(),
         key: heartbeat_key.clone(),
@@ -257,15 +252,24 @@ pub fn ha_link_forwarding_plan(
     }
 }
 
+pub fn fabric_links(links: &[HaLink]) -> Vec<FabricLink> {
+    let link = |link: &HaLink| FabricLink {
+        local: link.local,
+        remote: link.remote,
+        device: link.device.clone(),
+    };
+    links.iter().map(link).collect()
+}
+
 /// The heartbeat endpoints of `group`. The first group uses the ports in `node.toml`, the fabric those ports plus one,
 /// and further groups the following ones.
-fn heartbeat_links(bootstrap: &Bootstrap, group: GroupId) -> Vec<HaLinkPlan> {
+pub fn heartbeat_links(links: &[HaLink], group: GroupId) -> Vec<HaLinkPlan> {
     let above = match group.ordinal() {
         0 => 0,
         index => u16::from(index) + 1,
     };
     let of_group = |end: SocketAddr| SocketAddr::new(end.ip(), end.port().saturating_add(above));
-    let plans = bootstrap.ha_links.iter().map(|link| HaLinkPlan {
+    let plans = links.iter().map(|link| HaLinkPlan {
         name: link.name.clone(),
         local: of_group(link.local),
         remote: of_group(link.remote),

@@ -5,8 +5,8 @@ use std::time::Duration;
 use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{
-    InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest, RevokeRequest,
-    RevokedReply, RotateRequest, RotatedReply,
+    AddressesReply, InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest,
+    RevokeRequest, RevokedReply, RotateRequest, RotatedReply, SetAddressesRequest,
 };
 use raft::{
     IssuedJoinToken, MemberKind, MemberRole, MemberStatus, MembersError, MembershipAdminHandle,
@@ -100,6 +100,29 @@ impl Handler<RemoveRequest> for Api {
             name,
             id: u32::from(id.0),
             ..RemovedReply::default()
+        })
+    }
+}
+
+impl Handler<SetAddressesRequest> for Api {
+    async fn handle(
+        &self,
+        request: SetAddressesRequest,
+        _: &CallContext,
+    ) -> Result<AddressesReply, ApiError> {
+        let SetAddressesRequest {
+            name,
+            addresses,
+            force,
+        } = request;
+        let changed = membership_with_quorum(self)?
+            .set_addresses(&name, &addresses, force)
+            .await;
+        changed.map_err(|it| members_api_error(&it))?;
+        Ok(AddressesReply {
+            name,
+            addresses,
+            ..AddressesReply::default()
         })
     }
 }

@@ -38,7 +38,8 @@ pub use flows::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 pub use ha::{ExplainArgs, FailureKind, HaArgs, HaView, WhatIfKeyword};
 pub use members::{
     ClusterCommand, HaLinkArg, InitArgs, JoinArgs, MemberAddressAndDirArgs, MemberKindArg,
-    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
+    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, RolloutArgs, SetAddressArgs, TokenArgs,
+    Ttl, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use peer::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};

@@ -43,10 +43,10 @@ pub use args::{
     ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, IpView, JoinArgs,
     MaintenanceArgs, MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView,
     NotificationsRequest, OspfView, PingArgs, RemoveArgs, ReplaceArgs, RequestCommand,
-    RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView, RowLimit,
-    SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs, StatsRequest,
-    SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
-    UplinkRequest, ValidateArgs, WhatIfKeyword,
+    RequestOptions, RevokeArgs, RibArgs, RibPart, RolloutArgs, RoutingRequest, RoutingView,
+    RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, SetAddressArgs, ShowOptions, Since,
+    StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl,
+    UpgradeCommand, UplinkRequest, ValidateArgs, WhatIfKeyword,
 };
 pub use args::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use configure::{configure, run_configure};

@@ -1,5 +1,7 @@
 //! The `tandem cluster` commands that call a running node.
 
+mod rollout;
+
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -7,10 +9,14 @@ use std::time::Duration;
 use proto::call::Call;
 use proto::ops::{
     FinalizeUpgradeRequest, InviteRequest, RemoveRequest, ReplaceRequest, RevokeRequest,
-    RotateRequest, ShowHaRequest, ShowMembersRequest, ShowUpgradeRequest, ShowVersionRequest,
+    RotateRequest, SetAddressesRequest, ShowHaRequest, ShowMembersRequest, ShowRolloutRequest,
+    ShowUpgradeRequest, ShowVersionRequest, StartRolloutRequest,
 };
 
-use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand};
+use crate::args::{
+    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, RolloutArgs, SetAddressArgs, TokenArgs,
+    UpgradeCommand,
+};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{CliOutput, print_result};
@@ -29,12 +35,16 @@ pub enum MembersAction {
     Remove(RemoveArgs),
     /// Creates a token to replace a member: `tandem cluster replace`.
     Replace(ReplaceArgs),
+    /// Moves a member: `tandem cluster set-address`.
+    SetAddress(SetAddressArgs),
     /// Renews the node's certificate: `tandem cluster rotate`.
     Rotate(MembersOptions),
     /// Lists the members: `tandem cluster status`.
     Status(MembersOptions),
     /// Shows or finalizes a rolling upgrade: `tandem cluster upgrade …`.
     Upgrade(UpgradeCommand),
+    /// Reboots all members: `tandem cluster reboot`.
+    Reboot(RolloutArgs),
 }
 
 impl MembersAction {
@@ -44,7 +54,13 @@ impl MembersAction {
             Self::Revoke(args) => &args.options,
             Self::Remove(args) => &args.options,
             Self::Replace(args) => &args.options,
+            Self::SetAddress(args) => &args.options,
+            Self::Reboot(args)
+            | Self::Upgrade(UpgradeCommand::Start(args) | UpgradeCommand::Rollback(args)) => {
+                &args.options
+            }
             Self::Rotate(options)
+            | Self::Upgrade(UpgradeCommand::Progress(options) | UpgradeCommand::Stop(options))
             | Self::Status(options)
             | Self::Upgrade(UpgradeCommand::Status(options) | UpgradeCommand::Finalize(options)) => {
                 options
@@ -82,8 +98,33 @@ pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failu
             };
             send_request(action, request).await
         }
+        MembersAction::SetAddress(args) => {
+            let request = SetAddressesRequest {
+                name: args.name.clone(),
+                addresses: args.addresses.iter().map(ToString::to_string).collect(),
+                force: args.force,
+            };
+            send_request(action, request).await
+        }
         MembersAction::Rotate(_) => send_request(action, RotateRequest {}).await,
         MembersAction::Status(_) => send_request(action, ShowMembersRequest {}).await,
+        MembersAction::Reboot(args) => rollout::run("reboot", args).await,
+        MembersAction::Upgrade(UpgradeCommand::Start(args)) => rollout::run("upgrade", args).await,
+        MembersAction::Upgrade(UpgradeCommand::Rollback(args)) => {
+            rollout::run("rollback", args).await
+        }
+        MembersAction::Upgrade(UpgradeCommand::Progress(_)) => {
+            send_request(action, ShowRolloutRequest {}).await
+        }
+        MembersAction::Upgrade(UpgradeCommand::Stop(_)) => {
+            send_request(
+                action,
+                StartRolloutRequest {
+                    action: "stop".to_owned(),
+                },
+            )
+            .await
+        }
         MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
             send_request(action, ShowUpgradeRequest {}).await
         }

@@ -127,11 +127,11 @@ fn next_steps_text(file: &str, site: &SiteSettings) -> String {
     format!("\
 Bring the LAN and WAN devices up without addresses. On the HA link, give node a {a} and node b {b}.{install_hook}
 On node a:
-  tandem cluster init --cluster site --router {router} --node a --address {a}:7400 --ha-link ha0={a}:7401,{b}:7401 --configuration {file}{add_hook}
+  tandem cluster init --cluster site --router {router} --node a --address {a}:7400 --configuration {file}{add_hook}
   systemctl enable --now tandem
   tandem cluster token
 On node b, with that token:
-  tandem cluster join --token TOKEN --node b --address {b}:7400 --ha-link ha0={b}:7401,{a}:7401{add_hook}
+  tandem cluster join --token TOKEN --node b --address {b}:7400{add_hook}
   systemctl enable --now tandem
   tandem show ha
 For the web page, run 'tandem create-admin --interface lan'.

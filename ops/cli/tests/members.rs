@@ -148,6 +148,8 @@ async fn run_cluster_command(words: &str) -> Result<CliOutput, Failure> {
         ClusterCommand::Replace(args) => MembersAction::Replace(args),
         ClusterCommand::Rotate(options) => MembersAction::Rotate(options),
         ClusterCommand::Status(options) => MembersAction::Status(options),
+        ClusterCommand::SetAddress(args) => MembersAction::SetAddress(args),
+        ClusterCommand::Reboot(args) => MembersAction::Reboot(args),
         ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
         ClusterCommand::Init(_) | ClusterCommand::Join(_) => {
             unreachable!("init and join do not call a node")

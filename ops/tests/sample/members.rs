@@ -23,9 +23,18 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
     calls.register(|it: ReplaceRequest, _| Ok(replace_member_reply(it.name)));
     calls.register(|it: RevokeRequest, _| revoke_join_tokens_reply(it.ids));
     calls.register(|it: RemoveRequest, call| remove_member_reply(it, &call.caller.to_string()));
+    calls.register(|_: proto::ops::ShowRolloutRequest, _| Ok(finished_rollout()));
+    calls.register(|_: proto::ops::StartRolloutRequest, _| Ok(finished_rollout()));
     calls.register(|_: ShowUpgradeRequest, _| Ok(upgrade_status()));
     calls.register(|_: FinalizeUpgradeRequest, _| {
         Err(ApiError::refused("member b does not answer"))
+    });
+    calls.register(|it: proto::ops::SetAddressesRequest, _| {
+        Ok(proto::ops::AddressesReply {
+            name: it.name,
+            addresses: it.addresses,
+            ..Default::default()
+        })
     });
     calls.register(|_: RotateRequest, _| Ok(rotate_certificate_reply()));
     calls.register(|_: ShowMembersRequest, _| Ok(members_reply()));
@@ -137,5 +146,18 @@ fn members_reply() -> MembersReply {
             member(3, "w", "witness", "leaving"),
         ],
         ..MembersReply::default()
+    }
+}
+
+fn finished_rollout() -> proto::ops::RolloutReply {
+    proto::ops::RolloutReply {
+        action: "reboot".to_owned(),
+        state: "done".to_owned(),
+        steps: vec![proto::ops::RolloutStep {
+            name: "member b".to_owned(),
+            state: "done".to_owned(),
+            detail: "has rebooted".to_owned(),
+        }],
+        ..proto::ops::RolloutReply::default()
     }
 }

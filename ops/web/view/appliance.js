@@ -1,10 +1,10 @@
 // @ts-check
-// The servers that the router contacts by itself: for notifications, backups, dynamic DNS, certificates and the time.
+// Upgrades, and the servers that the router contacts by itself: for notifications, backups, dynamic DNS, certificates and the time.
 
 import { account, get, may, post } from "../api.js";
 import { editable } from "../config/context.js";
 import { addButton, listCard } from "../config/list.js";
-import { badge, button, download, h, panel, table, tell, time } from "../dom.js";
+import { badge, button, confirmDialog, download, h, panel, table, tell, time } from "../dom.js";
 
 /** @typedef {{name: string, state: string, last_success_unix_ms?: number, detail: string, error?: string}} Server */
 
@@ -21,6 +21,32 @@ const results = ({ servers, notes }) => [servers?.length ? table(COLUMNS, server
 async function downloadBackup() {
   const { file_name, text } = await post("/system/backup/download");
   download(file_name, new Blob([text]));
+}
+
+/** @param {import("../navigation.js").View} view */
+function software(view) {
+  /** @type {(label: string, text: string, work: () => Promise<unknown>) => HTMLElement} */
+  const ask = (label, text, work) => button(`${label}…`, () => confirmDialog(label, label, () => work().then(body.refresh), h("p", text)));
+  /** @type {(label: string, action: string, text: string) => HTMLElement} */
+  const rollout = (label, action, text) => ask(label, text, () => post("/cluster/rollout", { action }));
+  const draw = async () => {
+    const run = await get("/cluster/rollout");
+    // This call waits for each member, so it is left out while one restarts.
+    const versions = run.state === "running" ? undefined : await get("/cluster/upgrade");
+    const tools = versions ? [
+      rollout("Upgrade", "upgrade", "Each member in turn installs the newest package and restarts. A pair keeps forwarding."),
+      rollout("Reboot", "reboot", "Each member reboots in turn. A pair keeps forwarding."),
+      run.can_roll_back && rollout("Roll back", "rollback", "The upgraded members return to their former package."),
+      versions.can_finalize && ask("Finalize", "This enables the new settings, and ends the option to roll back.", () => post("/cluster/upgrade/finalize")),
+    ] : rollout("Stop", "stop", "No further step starts. A member finishes the one that it has begun.");
+    return [
+      versions && table({ Member: "name", Kind: "kind", Software: "software" }, versions.members),
+      run.action && [h("p", `The last ${run.action} is ${run.state}. `, run.error), table({ Step: "name", State: "state", Detail: "detail" }, run.steps)],
+      account.is_administrator && h("p.row", tools),
+    ];
+  };
+  const body = view.asked(draw);
+  return panel("Software", null, body);
 }
 
 /** @param {import("../config/context.js").Context} context */
@@ -48,6 +74,7 @@ export function appliance(view) {
   const status = (title, path, tool) => panel(title, tool, view.asked(() => get(`/system/${path}`).then(results)));
   const test = async () => tell("Test of the receivers", results(await post("/system/notifications/test")));
   return [
+    software(view),
     status("Notifications", "notifications", may("provisioning") && button("Test", test)),
     status("Backups", "backup", account.is_administrator && button("Download", downloadBackup)),
     status("Dynamic DNS", "dynamic-dns"),

@@ -168,6 +168,25 @@ pub struct HaLink {
     pub device: Option<String>,
 }
 
+impl HaLink {
+    /// The links of a node that was given none: from each of its cluster addresses to the peer's in the same position,
+    /// on the next port.
+    pub fn defaults(own: &[SocketAddr], peers: &[SocketAddr]) -> Vec<Self> {
+        let end = |it: &SocketAddr| SocketAddr::new(it.ip(), it.port().saturating_add(1));
+        let ends = own
+            .iter()
+            .zip(peers)
+            .filter(|(own, peers)| own.is_ipv4() == peers.is_ipv4());
+        let link = |(index, (own, peers))| Self {
+            name: format!("ha{index}").into(),
+            local: end(own),
+            remote: end(peers),
+            device: None,
+        };
+        (0..types::MAX_HA_LINKS).zip(ends).map(link).collect()
+    }
+}
+
 /// The policy of a pair that has lost quorum. It applies only without a witness.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum WithoutQuorumPolicy {

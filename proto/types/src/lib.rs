@@ -45,7 +45,9 @@ pub use flow_key::{Endpoint, FlowKey, Protocol};
 pub use group::{GroupEpochGates, GroupId, MAX_REDUNDANCY_GROUPS, PerGroup};
 pub use host_limiter::HostLimiter;
 pub use id::{Epoch, Giid, Name, NodeId, Revision, SessionId, VlanId, Vrid};
-pub use limit::{MAX_ADDRESSES_PER_MEMBER, MAX_CONFIGURATION_BYTES, MAX_JOIN_TOKEN_TTL};
+pub use limit::{
+    MAX_ADDRESSES_PER_MEMBER, MAX_CONFIGURATION_BYTES, MAX_HA_LINKS, MAX_JOIN_TOKEN_TTL,
+};
 pub use limit_hits::{Host, LimitHit, LimitHits, Resource};
 pub use member::{Fingerprint, MemberKind};
 pub use membership_version::{InvalidMembershipVersion, MembershipVersion};

@@ -96,12 +96,12 @@ impl From<RpcFailure> for MembersError {
     }
 }
 
-fn refused<E: std::fmt::Display>(reason: E) -> MembersError {
+pub(super) fn refused<E: std::fmt::Display>(reason: E) -> MembersError {
     MembersError::Refused(reason.to_string())
 }
 
 /// Commits `command`. A timeout or broken connection becomes `Unknown`, because the change may still commit.
-async fn commit_members_command(
+pub(super) async fn commit_members_command(
     control: &ControlGroupHandle,
     command: MembersCommand,
 ) -> Result<MembersOutcome, MembersError> {
@@ -226,11 +226,9 @@ impl MembershipAdminHandle {
     fn node_addresses_for_join_token(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
         let view = local.member_list.current();
-        let others = view
-            .nodes()
-            .filter(|node| node.id != local.member.id && Some(&node.name) != except);
-        let local_addresses = local.member.addresses.iter();
-        let all = local_addresses.chain(others.flat_map(|member| &member.addresses));
+        let mut nodes: Vec<_> = view.nodes().filter(|it| Some(&it.name) != except).collect();
+        nodes.sort_by_key(|it| it.id != local.member.id);
+        let all = nodes.into_iter().flat_map(|it| &it.addresses);
         all.take(MAX_ADDRESSES_PER_JOIN_TOKEN).copied().collect()
     }
 
@@ -259,18 +257,22 @@ impl MembershipAdminHandle {
         }
     }
 
-    /// The record of the member `name`. Fails if it is unknown or is the local member.
-    fn find_remote_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
+    pub(super) fn find_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
         let state = self.control.state();
         let record = state.members().by_name(name).cloned();
-        let record = record.ok_or_else(|| {
+        record.ok_or_else(|| {
             let known = state.members().iter();
             let known: Vec<_> = known.map(|record| record.name.as_str()).collect();
             MembersError::NoSuchMember {
                 name: name.to_owned(),
                 member_names: known.join(", "),
             }
-        })?;
+        })
+    }
+
+    /// The record of the member `name`. Fails if it is unknown or is the local member.
+    fn find_remote_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
+        let record = self.find_member(name)?;
         if record.id == self.control.local.member.id {
             return Err(MembersError::LocalMember(record.name));
         }

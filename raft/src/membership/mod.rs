@@ -1,5 +1,6 @@
 //! Manages the member list: joins, removals and certificates.
 
+mod addresses;
 pub(crate) mod admin;
 pub(crate) mod join;
 pub(crate) mod leaving;

@@ -180,7 +180,7 @@ impl MemberListSnapshot {
     }
 }
 
-fn member_from_record(record: &MemberRecord) -> Member {
+pub(crate) fn member_from_record(record: &MemberRecord) -> Member {
     Member {
         id: record.id,
         name: record.name.clone(),

@@ -47,6 +47,12 @@ impl Driver {
                 member.announcer.start(now);
             }
         }
+        if self.plan.links.is_empty() {
+            self.plan.links.clone_from(&self.requests.ha_links.load());
+            if let Err(error) = self.links.add(&self.plan.links) {
+                tracing::error!(%error, "cannot open the HA link to the new peer; correct it in node.toml and restart");
+            }
+        }
         self.links.set_expected_peer(self.requests.expected_peer());
         if self.requests.expected_peer().is_some() != self.is_paired {
             self.is_paired = !self.is_paired;

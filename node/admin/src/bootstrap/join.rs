@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context, bail};
 use cli::{JoinArgs, MemberAddressAndDirArgs};
+use config::bootstrap::HaLink;
 use config::text_file::{ReadError, read_text};
 use identity::{DnsLabel, Token};
 use raft::JoinResult;
@@ -28,6 +29,12 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
         (None, None) => bail!("name this member with --node"),
     };
     check_arguments(machine, token.kind)?;
+    let has_default_link = !HaLink::defaults(&machine.addresses, &token.addresses).is_empty();
+    if token.kind == MemberKind::Node && machine.ha_links.is_empty() && !has_default_link {
+        bail!(
+            "the nodes' addresses are of different IP versions, so name a path for heartbeats with --ha-link"
+        );
+    }
     let paths = MemberPaths::new(machine)?;
     // Check the disk before redeeming the token, so that a write failure does not use it up.
     let key = paths.load_or_create_join_key()?;
@@ -46,15 +53,8 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
 
 /// Validates the arguments of `cluster join` locally, before any member is contacted.
 fn check_arguments(machine: &MemberAddressAndDirArgs, kind: MemberKind) -> anyhow::Result<()> {
-    match (kind, machine.ha_links.is_empty()) {
-        (MemberKind::Node, true) => bail!(
-            "a second node needs a path for heartbeats: --ha-link NAME=OUR-END,PEERS-END, such as \
-             --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401"
-        ),
-        (MemberKind::Witness, false) => {
-            bail!("the token is for a witness, which has no HA links: omit --ha-link")
-        }
-        (MemberKind::Node, false) | (MemberKind::Witness, true) => {}
+    if kind == MemberKind::Witness && !machine.ha_links.is_empty() {
+        bail!("the token is for a witness, which has no HA links: omit --ha-link");
     }
     check_addresses(machine)?;
     let mut addresses = machine.addresses.iter();

@@ -72,8 +72,33 @@ impl NodeToml<'_> {
         }
         let settings = DocumentMut::from(root);
         let members = render_members(self.members, self.membership_version);
-        format!("# Made by `tandem cluster`.\n{settings}\n{members}")
+        let links = if self.ha_links.is_empty() {
+            render_default_ha_links(self.member_name, self.members)
+        } else {
+            String::new()
+        };
+        format!("# Made by `tandem cluster`.\n{settings}\n{links}{members}")
     }
+}
+
+/// The default HA links of the member `name` as TOML tables. A witness and a single node have none.
+pub(super) fn render_default_ha_links(name: &str, members: &[Member]) -> String {
+    let table = |link: bootstrap::HaLink| {
+        let (name, local, remote, device) =
+            (link.name.to_string(), link.local, link.remote, link.device);
+        ha_link_table(&HaLinkArg {
+            name,
+            local,
+            remote,
+            device,
+        })
+    };
+    let links: ArrayOfTables = plan::cluster::default_ha_links(name, members)
+        .into_iter()
+        .map(table)
+        .collect();
+    let text = DocumentMut::from(Table::from_iter([("ha-link", links)])).to_string();
+    if text.is_empty() { text } else { text + "\n" }
 }
 
 fn ha_link_table(link: &HaLinkArg) -> Table {

@@ -4,7 +4,7 @@
 //! first node that listed only itself would bootstrap a second cluster.
 //!
 //! Only the section between the marker comments is replaced, so the operator's settings and comments stay
-//! byte for byte. A file without the markers is never changed.
+//! byte for byte. A node without HA links also gets the default ones when its peer joins. A file without the markers is never changed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -152,7 +152,14 @@ fn replace_member_list(
     let (before, rest) = text.split_once(MEMBERS_BEGIN_MARKER)?;
     let (_, after) = rest.split_once(MEMBERS_END_MARKER)?;
     let between = node_toml::render_members(members, version);
-    Some(format!("{before}{between}{after}"))
+    // The default links are written once, so that a later change of a member's address does not move them.
+    let first_node = config::bootstrap::read(text)
+        .ok()
+        .filter(|it| it.ha_links.is_empty());
+    let name = first_node.as_ref().and_then(|it| it.local_member());
+    let links =
+        name.map_or_default(|it| node_toml::render_default_ha_links(it.name.as_str(), members));
+    Some(format!("{before}{links}{between}{after}"))
 }
 
 #[cfg(test)]

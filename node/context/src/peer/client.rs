@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft::Cluster;
 use raft::test_support::RpcFailure;
 use tracing::Instrument as _;
+use types::NodeId;
 
 use super::call::{Payload, PeerCall, decode, encode};
 use crate::identity::{NodeIdentity, Peer};
@@ -40,13 +41,28 @@ impl PeerClient {
         request: Q,
         timeout: Duration,
     ) -> Result<R, RpcFailure> {
-        let (peer, rpc) = (self.reachable_peer(), &self.cluster.peer_rpc);
-        let (Some(peer), Some(rpc), Ok(request)) = (peer, rpc, encode((call.number, request)))
+        let peer = self.reachable_peer().ok_or_else(unreachable)?;
+        self.call_member(peer.id, call, request, timeout).await
+    }
+
+    /// Sends a request to any member. A witness answers only the steps of a rollout.
+    pub async fn call_member<Q: Payload, R: Payload>(
+        &self,
+        member: NodeId,
+        call: PeerCall<Q, R>,
+        request: Q,
+        timeout: Duration,
+    ) -> Result<R, RpcFailure> {
+        let (Some(rpc), Ok(request)) = (&self.cluster.peer_rpc, encode((call.number, request)))
         else {
-            return Err(RpcFailure::NotSent("the peer is unreachable".to_owned()));
+            return Err(unreachable());
         };
-        let reply = rpc.call(peer.id, request.into(), timeout);
+        let reply = rpc.call(member, request.into(), timeout);
         let reply = reply.instrument((call.span)("client")).await?;
         decode(&reply).map_err(|error| RpcFailure::Broken(error.to_string()))
     }
+}
+
+fn unreachable() -> RpcFailure {
+    RpcFailure::NotSent("the peer is unreachable".to_owned())
 }

@@ -6,14 +6,13 @@ use anyhow::bail;
 use futures::future::{BoxFuture, ready};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use raft::PeerRequest;
+use raft::{Cluster, PeerRequest};
 use runtime::actor::{Actor, Event};
-use runtime::{Mailbox, Subsystem};
+use runtime::{Clock, Mailbox, Subsystem};
 use tracing::{Instrument as _, Span};
 use types::Instant;
 
 use super::call::{Payload, PeerCall, decode, encode, number_of};
-use crate::node::NodeContext;
 
 /// Maximum number of peer requests handled concurrently; a relayed request may take 30 s.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -74,17 +73,22 @@ impl PeerHandlers {
     }
 
     /// Starts to answer. Fails if two calls have the same number.
-    pub fn start(self, node: &NodeContext, subsystem: &mut Subsystem) -> anyhow::Result<()> {
+    pub fn start(
+        self,
+        cluster: &Cluster,
+        clock: Clock,
+        subsystem: &mut Subsystem,
+    ) -> anyhow::Result<()> {
         if let Some(number) = self.duplicate {
             bail!("two peer calls have the number {number}");
         }
-        if let Some(rpc) = &node.cluster.peer_rpc {
+        if let Some(rpc) = &cluster.peer_rpc {
             let server = PeerServer {
                 handlers: self.by_number,
                 requests: rpc.listen(),
                 in_progress: FuturesUnordered::new(),
             };
-            subsystem.spawn_actor("peer server", node.clock, server);
+            subsystem.spawn_actor("peer server", clock, server);
         }
         Ok(())
     }

@@ -181,9 +181,13 @@ impl LinkRelay {
         self.other_subnets
             .extend(routes::subnets_of_other_devices().take(room));
         let (node, topology) = (&self.router.node, self.router.punt.topology());
-        let (members, _) = node.cluster.control.member_list();
+        let view = node.cluster.control.watch_members().get();
         let remotes = node.bootstrap.ha_links.iter().map(|it| &it.remote);
-        let members = members.iter().flat_map(|it| &it.addresses).chain(remotes);
+        let members = view
+            .members()
+            .iter()
+            .flat_map(|it| &it.addresses)
+            .chain(remotes);
         let has_ipv6 = topology
             .own_addresses()
             .any(|it| it.is_ipv6() && is_routable_unicast(it));

@@ -41,7 +41,33 @@ impl Handler<SwitchoverRequest> for Api {
         request: SwitchoverRequest,
         call: &CallContext,
     ) -> Result<SwitchoverReply, ApiError> {
-        let by = call.caller.to_string();
+        self.switch_over_for(request, &call.caller.to_string())
+            .await
+    }
+}
+
+impl features::rollout::PairControl for Api {
+    fn problem(&self) -> Option<String> {
+        let (health, is_alone) = (self.view.health.get(), self.view.identity.peer().is_none());
+        let mut failed = health.verdict_report.failed.iter();
+        let worst = failed.find(|it| !is_alone || it.check != Check::Peer);
+        worst.map(|it| it.found.clone())
+    }
+
+    async fn switch_over(&self) -> Result<(), String> {
+        let result = self
+            .switch_over_for(SwitchoverRequest::default(), "a rollout")
+            .await;
+        result.map(drop).map_err(|it| it.to_string())
+    }
+}
+
+impl Api {
+    async fn switch_over_for(
+        &self,
+        request: SwitchoverRequest,
+        by: &str,
+    ) -> Result<SwitchoverReply, ApiError> {
         let _turn = lock_role_change(self)?;
         let mut switchovers = Vec::new();
         for role in selected_groups(&self.view, request.group.as_deref())? {

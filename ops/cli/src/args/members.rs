@@ -86,6 +86,15 @@ Examples:
   tandem cluster join --token tandem1… --address 198.18.0.2:7400 \\
       --ha-link ha0=198.18.0.2:7401,198.18.0.1:7401")]
     Replace(ReplaceArgs),
+    /// Change the addresses on which a running member listens.
+    #[command(after_help = "\
+Give the machine its new addresses first. The member keeps the old ones unless it answers on all
+new ones. In a pair, run this on the other node. HA links do not change.
+
+Examples:
+  tandem cluster set-address w 198.51.100.7:7400
+  tandem cluster set-address a 198.18.0.1:7400      on a single node that began with 127.0.0.1")]
+    SetAddress(SetAddressArgs),
     /// Renew this node's certificate. Existing connections stay open.
     #[command(
         after_help = "Every member renews its certificate automatically after two thirds of its lifetime; this command
@@ -102,20 +111,48 @@ Examples:
   tandem cluster status
   tandem cluster status --json | jq '.members[] | {name, valid_until_unix_ms}'")]
     Status(MembersOptions),
-    /// Follow and complete a rolling upgrade.
+    /// Upgrade all members in turn, and complete or undo that.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
+    /// Reboot all members in turn, with a switchover in between.
+    #[command(after_help = "Examples:\n  tandem cluster reboot")]
+    Reboot(RolloutArgs),
 }
 
 /// Subcommands of `tandem cluster upgrade`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UpgradeCommand {
+    /// Take a backup, and install apt's newest package on the standby, the other node and the witness.
+    #[command(
+        after_help = "The cluster continues by itself if this command ends.\n\nExamples:\n  tandem cluster upgrade start"
+    )]
+    Start(RolloutArgs),
+    /// Show the steps of the last upgrade, rollback or reboot.
+    #[command(after_help = "Examples:\n  tandem cluster upgrade progress")]
+    Progress(MembersOptions),
+    /// Start no further step. A member finishes the one that it has begun.
+    #[command(after_help = "Examples:\n  tandem cluster upgrade stop")]
+    Stop(MembersOptions),
+    /// Return the upgraded members to their former package. This is possible until finalization.
+    #[command(after_help = "Examples:\n  tandem cluster upgrade rollback")]
+    Rollback(RolloutArgs),
     /// Show the cluster version, the versions that each member supports, and the next step.
     #[command(after_help = "Examples:\n  tandem cluster upgrade status")]
     Status(MembersOptions),
     /// Raise the cluster version. Afterwards no member can be rolled back to an older build.
     #[command(after_help = "Examples:\n  tandem cluster upgrade finalize")]
     Finalize(MembersOptions),
+}
+
+/// The arguments of the commands that change all members in turn.
+#[derive(Args, Clone, Debug)]
+pub struct RolloutArgs {
+    /// Return at once, instead of following the steps.
+    #[arg(long)]
+    pub no_wait: bool,
+    /// The options common to these commands.
+    #[command(flatten)]
+    pub options: MembersOptions,
 }
 
 /// Options common to the `cluster` commands that call a running node.
@@ -140,7 +177,7 @@ pub struct MemberAddressAndDirArgs {
         num_args = 1
     )]
     pub addresses: Vec<SocketAddr>,
-    /// Heartbeat link between the nodes: local address, peer address and optional device.
+    /// Heartbeat link between the nodes: local address, peer address and optional device. By default, the nodes' addresses with the next port.
     #[arg(long = "ha-link", value_name = "NAME=IP:PORT,IP:PORT[,DEVICE]")]
     pub ha_links: Vec<HaLinkArg>,
     /// Directory for node.toml and the `identity` directory.
@@ -234,6 +271,23 @@ pub struct RemoveArgs {
     #[arg(value_name = "NAME")]
     pub name: String,
     /// Remove the node even if it is active. The peer takes over.
+    #[arg(long)]
+    pub force: bool,
+    /// Common options.
+    #[command(flatten)]
+    pub options: MembersOptions,
+}
+
+/// Arguments of `tandem cluster set-address`.
+#[derive(Args, Clone, Debug)]
+pub struct SetAddressArgs {
+    /// The member's name.
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// All its addresses, in order of preference.
+    #[arg(value_name = "IP:PORT", required = true)]
+    pub addresses: Vec<SocketAddr>,
+    /// Move a witness that does not answer, such as one that has already lost its old address.
     #[arg(long)]
     pub force: bool,
     /// Common options.

@@ -59,6 +59,9 @@ pub(super) struct SiteOptions {
     /// The addresses of nodes a and b on the HA link, for the printed commands; by default 198.18.0.1,198.18.0.2.
     #[arg(long, value_name = "IP,IP", value_parser = parse_ip_pair)]
     ha_addresses: Option<IpPair>,
+    /// Ask only for the devices, their addresses and the DHCP range, and use the other defaults.
+    #[arg(long)]
+    brief: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +87,7 @@ impl SiteOptions {
         let mut prompt = Prompter {
             input,
             output,
-            asks_optional,
+            asks_optional: asks_optional && !self.brief,
             is_terminal,
         };
         let lan_device = prompt.get_or_ask(self.lan, LAN_PROMPT, None, parse_device)?;
@@ -112,7 +115,9 @@ impl SiteOptions {
             UplinkAddress::Dhcp => WanAddress::Dhcp,
             UplinkAddress::Pppoe => self.uplink.pppoe_credentials(&mut prompt)?,
         };
+        prompt.asks_optional = asks_optional;
         let dhcp_range = prompt.get_or_ask_optional(self.dhcp_range, DHCP_PROMPT, parse_ip_pair)?;
+        prompt.asks_optional &= !self.brief;
         let mut dns = self.dns;
         if dns.is_empty() && dhcp_range.is_some() && matches!(wan_address, WanAddress::Static(..)) {
             dns.push(prompt.get_or_ask(None, DNS_PROMPT, None, parse_ipv4)?);
@@ -226,6 +231,16 @@ mod tests {
         );
         assert!(text.contains("utility-ip-address 192.0.2.253"));
         assert_eq!(config::check(&text).unwrap().warnings(), []);
+    }
+
+    #[test]
+    fn brief_setup_asks_for_devices_addresses_and_the_dhcp_range() {
+        let options = "--lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp --dhcp-range 192.0.2.9-192.0.2.99";
+        let answers = "lan0\n192.0.2.1/24\nwan0\ndhcp\n192.0.2.9-192.0.2.99\n7\n7\n";
+        assert_eq!(
+            generate_config("--brief", answers).unwrap(),
+            generate_config(options, "").unwrap()
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Renders the replies of `tandem cluster`.
 
 use proto::ops::{
-    InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply, RotatedReply,
+    AddressesReply, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
+    RotatedReply,
 };
 
 use crate::render::{TableBuilder, format_date, format_duration_ms};
@@ -53,6 +54,16 @@ impl View for RemovedReply {
              Configurations that it committed while partitioned are not in the cluster. When it learns \
              of its removal, it saves them to 'configurations' in its data directory.\n",
             self.id, self.name
+        )
+    }
+}
+
+impl View for AddressesReply {
+    fn render_body(&self, _: ViewOptions) -> String {
+        format!(
+            "Member {} listens on {}.\n",
+            self.name,
+            self.addresses.join(", ")
         )
     }
 }

@@ -1,6 +1,6 @@
 //! Renders the replies of `tandem cluster upgrade`.
 
-use proto::ops::{UpgradeMember, UpgradeReply};
+use proto::ops::{RolloutReply, RolloutStep, UpgradeMember, UpgradeReply};
 
 use crate::render::Table;
 use crate::view::{View, ViewOptions};
@@ -16,6 +16,27 @@ impl View for UpgradeReply {
             None => format!("Version {version} is finalized. No upgrade is in progress."),
         };
         format!("Cluster version {version}\n{table}{next}\n")
+    }
+}
+
+impl View for RolloutReply {
+    fn render_body(&self, options: ViewOptions) -> String {
+        if self.steps.is_empty() {
+            return "No upgrade or reboot has been started.\n".to_owned();
+        }
+        let row = |it: &RolloutStep| [it.name.clone(), it.state.clone(), it.detail.clone()];
+        let table = Table::with_rows(["Step", "State", "Detail"], self.steps.iter().map(row))
+            .render(options.rows);
+        let reason = self.error.as_ref().map_or_default(|it| format!(": {it}"));
+        let next = if self.can_roll_back {
+            "'tandem cluster upgrade rollback' returns to the former package, and 'status' shows whether to finalize.\n"
+        } else {
+            ""
+        };
+        format!(
+            "{table}The {} is {}{reason}.\n{next}",
+            self.action, self.state
+        )
     }
 }
 

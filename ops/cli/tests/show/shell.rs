@@ -34,6 +34,17 @@ async fn alarm_event_and_history_commands_match_transcript() {
 }
 
 #[tokio::test]
+async fn commands_about_remote_servers_match_transcript() {
+    let lines = "
+        show time
+        show notifications
+        request notifications test
+        show dynamic-dns
+        show backup";
+    assert_transcript("shell_servers", lines).await;
+}
+
+#[tokio::test]
 async fn trace_and_session_commands_match_transcript() {
     let lines = "
         trace 192.0.2.100 203.0.113.10 port 443

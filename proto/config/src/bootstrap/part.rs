@@ -5,14 +5,12 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use types::{MAX_ADDRESSES_PER_MEMBER, MembershipVersion, Name, NodeId};
+use types::{MAX_ADDRESSES_PER_MEMBER, MAX_HA_LINKS, MembershipVersion, Name, NodeId};
 
 use super::file::{Located, SourceFile, Table};
 use super::{HaLink, Member, MemberAuthentication, MemberKind};
 use crate::keyword::{self, Keyword};
 use crate::schema::Kind;
-
-const MAX_HA_LINKS: usize = 4;
 
 /// Reads the required `key` of a TOML table, and checks that its value is a valid name.
 pub(super) fn read_name(

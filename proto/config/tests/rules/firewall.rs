@@ -104,11 +104,11 @@ fn contradictory_firewall_rule_settings_are_rejected() {
     rule(&["source-port 53", "icmp-type 8"]).assert_errors(&[(path, "no protocol has both")]);
     for (line, leaf) in [
         ("rate-limit-per source", "rate-limit-per"),
-        ("source router", "source"),
         ("icmp-type time-exceeded", "icmp-type"),
     ] {
         rule(&[line]).assert_errors(&[(&format!("{path} {leaf}"), "it has no effect")]);
     }
     rule(&["rate-limit 5"]).assert_errors(&[(&format!("{path} rate-limit"), "only an allow rule")]);
+    rule(&["source router"]).assert_valid();
     rule(&["protocol !udp", "destination-port !22"]).assert_valid();
 }

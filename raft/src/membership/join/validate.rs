@@ -126,7 +126,7 @@ impl ValidatedJoin {
     }
 }
 
-fn parse_addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
+pub(crate) fn parse_addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
     if !(1..=MAX_ADDRESSES_PER_MEMBER).contains(&texts.len()) {
         return Err(InvalidJoin::BadAddressCount(texts.len()));
     }

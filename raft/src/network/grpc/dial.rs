@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(150);
 /// through pings.
 const TCP_USER_TIMEOUT: Duration = Duration::from_millis(100);
 
-pub(super) async fn dial(
+pub(crate) async fn dial(
     local: &Arc<LocalState>,
     member: &Member,
     address: SocketAddr,

@@ -17,6 +17,7 @@ use types::NodeId;
 
 use super::connection_limits::{AdmittedStream, ConnectionLimiter, MAX_ANONYMOUS_CONNECTIONS};
 use super::deadline::ClientIdentity;
+use super::own_addresses;
 use super::request_limits::{MAX_JOIN_REQUEST_BYTES, RequestLimitLayer};
 use super::service::GrpcService;
 use crate::group::MAX_MESSAGE_BYTES;
@@ -56,10 +57,7 @@ pub(crate) async fn serve_grpc(
         addresses.map(SocketAddr::ip).collect::<BTreeSet<_>>()
     });
     let members = Arc::clone(&service.server.local);
-    let watched = listeners
-        .into_iter()
-        .map(|listener| Arc::clone(&limiter).incoming(listener).boxed());
-    let incoming = futures::stream::select_all(watched);
+    let incoming = own_addresses::incoming(Arc::clone(&members), tls.clone(), limiter, listeners);
     let serving = async {
         match tls {
             None => {

@@ -4,6 +4,7 @@ mod buffered_body;
 mod connection_limits;
 mod deadline;
 mod listen;
+mod own_addresses;
 mod request_limits;
 mod service;
 mod sockets;

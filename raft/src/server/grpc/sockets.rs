@@ -29,14 +29,23 @@ pub(crate) async fn bind_listeners(
     Ok(listeners)
 }
 
+/// Listens on `address` without waiting for it to become free.
+pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = bind(address)?;
+    listener.set_nonblocking(true)?;
+    TcpListener::from_std(listener)
+}
+
+fn bind(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    std::net::TcpListener::bind(address).or_else(|error| fall_back_to_freebind(address, error))
+}
+
 /// Binds `address`, and retries while it is in use. A previous process that was killed releases its lock on the data
 /// directory a moment before its sockets.
 async fn bind_with_retry(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let mut retries = 0..MAX_BIND_RETRIES;
     loop {
-        match std::net::TcpListener::bind(address)
-            .or_else(|error| fall_back_to_freebind(address, error))
-        {
+        match bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && retries.next().is_some() => {
                 tokio::time::sleep(BIND_RETRY_INTERVAL).await;
             }
