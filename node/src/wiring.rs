@@ -193,10 +193,8 @@ fn start_subsystems(
     let members = identity.node_ids();
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_if_no_spare_core(node, process.cores);
-    let peer = PeerClient {
-        site: identity.clone(),
-        cluster: cluster.clone(),
-    };
+    let site = identity.clone();
+    let peer = PeerClient { site, cluster };
     let (roles, role_events) = start_roles(
         bootstrap,
         &peer,
@@ -209,10 +207,10 @@ fn start_subsystems(
     let running = watch::Sender::new(running);
     let node = NodeContext {
         bootstrap: Arc::new(bootstrap.clone()),
+        cluster: peer.cluster.clone(),
         peer,
         identity,
         clock,
-        cluster,
         data_plane,
         roles,
         running_config: running.subscribe(),

@@ -57,7 +57,10 @@ fn join(pair: &mut Pair, member: Member, kind: &str, address: &str) -> Result<()
     let reply: Value = serde_json::from_str(
         &cluster(pair, Side::A, &format!("token --json --kind {kind}"))?.text,
     )?;
-    let token = reply["token"].as_str().context("no token")?;
+    let token = reply
+        .get("token")
+        .and_then(Value::as_str)
+        .context("no token")?;
     enroll(
         pair,
         member,
@@ -146,19 +149,22 @@ fn members_move_under_traffic_and_keep_an_address_that_works(sandbox: &Sandbox) 
         );
         cluster(&pair, side.other(), &words)?.expect_exit(0, &[])?;
     }
+    move_witness_and_need_its_vote(&mut pair, load)
+}
 
+fn move_witness_and_need_its_vote(pair: &mut Pair, load: TrafficLoad) -> Result<()> {
     let witness = |port: u16| format!("198.18.0.3:{port}");
-    join(&mut pair, Member::Witness, "witness", &witness(7400))?;
+    join(pair, Member::Witness, "witness", &witness(7400))?;
     pair.wait_until_protected()?;
     cluster(
-        &pair,
+        pair,
         Side::B,
         &format!("set-address witness {}", witness(7600)),
     )?
     .expect_exit(0, &[])?;
     pair.kill(Member::Witness)?;
     cluster(
-        &pair,
+        pair,
         Side::A,
         &format!("set-address witness {} --force", witness(7700)),
     )?

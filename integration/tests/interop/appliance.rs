@@ -29,6 +29,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(rollout::a_failed_step_stops_the_upgrade_before_the_active_node),
     case!(linux::both_nodes_reach_the_lan_and_the_internet_and_obey_the_firewall),
     case!(linux::both_nodes_reach_the_internet_by_dhcp_and_by_pppoe).mark_as_slow(),
+    case!(linux::both_nodes_of_an_imported_site_reach_the_internet).mark_as_slow(),
     case!(time::the_nodes_take_and_serve_the_time),
     case!(time::the_time_is_served_after_a_hung_chrony_and_a_node_failure).mark_as_slow(),
     case!(names::names_follow_the_address_by_both_protocols),

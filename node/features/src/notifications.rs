@@ -162,9 +162,11 @@ impl Handler<TestNotificationsRequest> for Notifications {
             receivers.retain(|name, _| name == wanted || name.split(' ').nth(1) == Some(wanted));
         }
         if receivers.is_empty() {
-            return Err(refused(
-                "there is no such receiver; see 'tandem show notifications'",
-            ));
+            return Err(refused(if request.receiver.is_some() {
+                "there is no such receiver; see 'tandem show notifications'"
+            } else {
+                "no receiver is configured under 'system notifications'"
+            }));
         }
         let (node, text) = (
             &self.network.node,

@@ -94,7 +94,7 @@ impl Rollout {
             });
             ensure!(
                 !members.is_empty(),
-                "there is no upgrade to roll back: none was started here, or it has been finalized"
+                "there is no upgrade to roll back: no member was upgraded by this command, or the upgrade has been finalized"
             );
         }
         let is_active =
@@ -168,8 +168,9 @@ impl Rollout {
         if action == "stop" {
             ensure!(is_running, "nothing is in progress");
             self.last_run.update(|run| {
-                run.iter_mut()
-                    .for_each(|it| it.stop(format!("{caller} has stopped it")))
+                if let Some(run) = run {
+                    run.stop(format!("{caller} has stopped it"));
+                }
             });
             return Ok(());
         }
@@ -185,7 +186,7 @@ impl Rollout {
             let answer = agent::ask(&self.node, member.id, None).await;
             answer.with_context(|| {
                 format!(
-                    "{} is down, or runs a build that must be upgraded by hand",
+                    "{} is down, or its build is too old for this command",
                     member.name
                 )
             })?;

@@ -201,7 +201,7 @@ fn source_row(line: &str, unix_ms: u64) -> Option<RemoteServer> {
         _poll,
         _reach,
         age_s,
-        offset_s,
+        seconds_ahead,
         ..,
     ] = line.split(',').collect::<Vec<_>>()[..]
     else {
@@ -209,7 +209,7 @@ fn source_row(line: &str, unix_ms: u64) -> Option<RemoteServer> {
     };
     // The age of a source that has never answered is the largest 32-bit number.
     let age_s = age_s.parse::<u32>().ok().filter(|it| *it != u32::MAX);
-    let offset_ms = offset_s.parse::<f64>().ok()? * 1e3;
+    let offset_ms = seconds_ahead.parse::<f64>().ok()? * 1e3;
     let state = match state {
         "*" => "selected",
         "+" | "-" => "usable",

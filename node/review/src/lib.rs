@@ -225,7 +225,13 @@ impl NodeConfigReviewer<'_> {
             | PolicyFinding::IdleRateLimit(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
                 let rule = rules.find(|it| it.number == *number);
+                // The analysis does not cover the flows of the nodes' Linux.
+                let configured = self.valid.authority().firewall.rules.iter();
+                let mut sources = configured
+                    .filter(|it| it.number == *number)
+                    .flat_map(|it| &it.conditions.sources);
                 self.has_all_configured_interfaces()
+                    && !sources.any(|it| it.value == AddressMatch::Router && !it.is_negated)
                     && rule.is_some_and(|it| {
                         !self.placeholders.uses_fetched_address_set(&it.conditions)
                     })

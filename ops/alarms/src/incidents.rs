@@ -143,7 +143,13 @@ impl IncidentTracker {
             return Vec::new();
         }
         (*announced, self.due_at) = (next, None);
-        notices.sort_by_key(|it| (it.event != "failover", std::cmp::Reverse(it.severity)));
+        notices.sort_by_key(|it| {
+            (
+                it.event != "failover",
+                std::cmp::Reverse(it.severity),
+                it.alarm.as_deref() != Some(AlarmKind::Peer.as_str()),
+            )
+        });
         notices
     }
 

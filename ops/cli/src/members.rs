@@ -60,11 +60,13 @@ impl MembersAction {
                 &args.options
             }
             Self::Rotate(options)
-            | Self::Upgrade(UpgradeCommand::Progress(options) | UpgradeCommand::Stop(options))
             | Self::Status(options)
-            | Self::Upgrade(UpgradeCommand::Status(options) | UpgradeCommand::Finalize(options)) => {
-                options
-            }
+            | Self::Upgrade(
+                UpgradeCommand::Progress(options)
+                | UpgradeCommand::Stop(options)
+                | UpgradeCommand::Status(options)
+                | UpgradeCommand::Finalize(options),
+            ) => options,
         }
     }
 }

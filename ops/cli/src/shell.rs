@@ -241,12 +241,15 @@ impl Shell {
     }
 }
 
-/// Formats a usage error that repeats the line with a caret at `column`. A line that may contain a secret is not
-/// repeated.
+/// Formats a usage error that repeats the line up to the word at `column`, with a caret. A line that may contain a
+/// secret is not repeated.
 fn usage_error_at(text: &str, column: usize, reason: &str) -> CommandResult {
     let marked = if config::secrets::may_contain_secret(text) {
         String::new()
     } else {
+        // A misspelt keyword may be that of a secret.
+        let after = text.char_indices().skip(column).find(|it| it.1 == ' ');
+        let text = after.and_then(|it| text.get(..it.0)).unwrap_or(text);
         format!("  {text}\n  {:>1$}\n", "^", column.min(4_096))
     };
     CliOutput::stderr(format!("{marked}error: {reason}\n")).with_exit(EXIT_USAGE)

@@ -108,8 +108,8 @@ async fn update(
     } else if code != ResponseCode::NoError {
         bail!("the server refuses the update: {code}");
     }
-    let verified = verifier.verify(&reply);
-    verified
+    verifier
+        .verify(&reply)
         .map(drop)
         .map_err(|error| anyhow!("the server's reply has no valid signature: {error}"))
 }

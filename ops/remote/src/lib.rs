@@ -42,7 +42,12 @@ pub fn describe(error: &anyhow::Error) -> String {
         .collect();
     // Some errors repeat their source in their own text.
     causes.dedup_by(|cause, outer| outer.ends_with(cause.as_str()));
-    let text = causes.join(": ").replace(char::is_control, " ");
+    let mut text = causes.join(": ").replace(char::is_control, " ");
+    if text.ends_with("UnknownIssuer") {
+        text += "; for a private authority, set ca-certificate";
+    } else if text.ends_with("InvalidContentType") {
+        text += "; the server does not expect TLS on this port";
+    }
     let text = text
         .get(..text.floor_char_boundary(MAX_ERROR_BYTES))
         .unwrap_or_default();

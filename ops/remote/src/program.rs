@@ -25,7 +25,11 @@ pub async fn run(command: &mut Command, input: &[u8]) -> Result<String> {
     );
     let output = output?;
     let errors = String::from_utf8_lossy(&output.stderr);
-    let lines: Vec<_> = errors.lines().map(str::trim).collect();
+    let lines: Vec<_> = errors
+        .lines()
+        .map(str::trim)
+        .filter(|it| !it.contains("age/report"))
+        .collect();
     let last = lines
         .get(lines.len().saturating_sub(3)..)
         .unwrap_or_default();

@@ -19,11 +19,22 @@ pub(crate) use url::{is_masked_url, mask_if_url, name_source_of_masked_url};
 /// The mask that is displayed instead of a secret. No leaf accepts it as a value.
 pub const SECRET_MASK: &str = "(hidden)";
 
+/// The length of the shortest private key in PKCS #8 and base64.
+const MIN_KEY_CHARS: usize = 64;
+
+/// Whether `word` is a private key, which people also paste where its public part belongs.
+pub(crate) fn is_private_key(word: &str) -> bool {
+    word.len() >= MIN_KEY_CHARS
+        && (word.contains("AGE-SECRET-KEY-") || Kind::CertificateKey.check(word).is_ok())
+}
+
 /// Whether `text`, which may be any shell input, might contain a secret.
 pub fn may_contain_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     text.contains(crate::invitation::TOKEN_PREFIX)
         || text.contains("://")
+        || text.contains(" url ")
+        || text.split_whitespace().any(|it| it.len() >= MIN_KEY_CHARS)
         || SECRET_KEYWORDS.iter().any(|word| text.contains(word))
 }
 

@@ -15,6 +15,9 @@ pub(crate) const MAX_EXCERPT_CHARS: usize = 80;
 
 /// Returns `text`, truncated with an ellipsis if it is too long to quote.
 pub(crate) fn excerpt(text: &str) -> Cow<'_, str> {
+    if crate::secrets::is_private_key(text) {
+        return crate::secrets::SECRET_MASK.into();
+    }
     let end = text.char_indices().nth(MAX_EXCERPT_CHARS);
     match end.and_then(|(end, _)| text.get(..end)) {
         Some(beginning) => Cow::Owned(format!("{beginning}…")),

@@ -149,3 +149,21 @@ fn review_names_each_change_of_a_credential_without_its_value() {
         .is_empty()
     );
 }
+
+#[test]
+fn private_key_in_the_place_of_a_public_one_is_not_repeated() {
+    let age = format!("AGE-SECRET-KEY-1{}", "Q".repeat(58));
+    let pkcs8 = format!("MC4CAQAwBQYDK2VwBCIEI{}", "Q".repeat(43));
+    for line in [
+        format!("access-management backup-recipient {age} description x"),
+        format!("router r system api own-certificate certificate {pkcs8}"),
+    ] {
+        assert!(config::secrets::may_contain_secret(&line));
+        let problems = config::check(&format!("config authority {line}\n")).unwrap_err();
+        let text = format!("{problems:?}");
+        assert!(
+            text.contains("(hidden)") && !text.contains("QQQQ"),
+            "{text}"
+        );
+    }
+}

@@ -102,10 +102,11 @@ impl MembershipAdminHandle {
             certificate_update: CertificateUpdate::Add,
             now_unix_s: 0,
         };
-        match commit_members_command(&self.control, command).await? {
-            MembersOutcome::MemberStored => Ok(()),
-            outcome => Err(refused(outcome)),
+        let outcome = commit_members_command(&self.control, command).await?;
+        if outcome != MembersOutcome::MemberStored {
+            return Err(refused(outcome));
         }
+        Ok(())
     }
 
     async fn await_answers(

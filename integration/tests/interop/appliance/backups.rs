@@ -59,9 +59,9 @@ fn add_destinations(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
     let sftp = format!(
         "backup sftp nas server {HOST}
         backup sftp nas user root
-        backup sftp nas directory {:?}
+        backup sftp nas directory {}
         backup sftp nas host-key \"{}\"\n",
-        servers.home.join(DIRECTORY),
+        config::quote(&servers.home.join(DIRECTORY).to_string_lossy()),
         fs::read_to_string("/run/key.pub")?.trim()
     );
     commit_system(pair, Side::A, &(sftp + &servers.https("backup https dav")))?;

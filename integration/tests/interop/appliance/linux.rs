@@ -80,6 +80,38 @@ pub(super) fn both_nodes_reach_the_lan_and_the_internet_and_obey_the_firewall(
     check_other_routes_come_first(&pair)
 }
 
+const VYOS_WITH_DEFAULT_DROP: &str = "\
+set system host-name pair
+set system name-server 198.19.0.1
+set interfaces ethernet lan0 address 192.0.2.2/24
+set interfaces ethernet wan0 address 203.0.113.2/24
+set high-availability vrrp group LAN interface lan0
+set high-availability vrrp group LAN vrid 20
+set high-availability vrrp group LAN address 192.0.2.1/24
+set high-availability vrrp group WAN interface wan0
+set high-availability vrrp group WAN vrid 21
+set high-availability vrrp group WAN address 203.0.113.1/24
+set protocols static route 0.0.0.0/0 next-hop 203.0.113.10
+set nat source rule 10 outbound-interface name wan0
+set nat source rule 10 translation address 203.0.113.1
+set firewall ipv4 forward filter default-action drop
+set firewall ipv4 input filter default-action drop
+";
+
+pub(super) fn both_nodes_of_an_imported_site_reach_the_internet(sandbox: &Sandbox) -> Result<()> {
+    let file = sandbox.directory().join("vyos.txt");
+    std::fs::write(&file, VYOS_WITH_DEFAULT_DROP)?;
+    let output = std::process::Command::new(crate::TANDEM_BINARY)
+        .args(["import", "vyos"])
+        .arg(file)
+        .output()?;
+    let (pair, _servers) = start(
+        sandbox,
+        crate::router().config(&String::from_utf8(output.stdout)?),
+    )?;
+    check_internet(&pair, WAN_ADDRESS)
+}
+
 fn check_only_replies_enter_until_a_rule_ends_them(pair: &Pair) -> Result<()> {
     let server = bind_udp(&pair.network.server, SERVER.into())?;
     let strangers = [

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::reply::string_field;
 use integration::{Pair, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -36,7 +37,8 @@ pub(super) fn names_follow_the_address_by_both_protocols(sandbox: &Sandbox) -> R
     wait_for_record(&pair, "203.0.113.1")?;
     let update = servers.wait_for("dyndns2", 1)?;
     ensure!(
-        update["name"] == "branch.example.org" && update["text"] == "203.0.113.1",
+        string_field(&update, "name") == "branch.example.org"
+            && string_field(&update, "text") == "203.0.113.1",
         "{update}"
     );
     wait_for_state(&pair, Side::B, "dynamic-dns", (2, "ok"))?;
@@ -53,7 +55,7 @@ pub(super) fn names_follow_the_address_by_both_protocols(sandbox: &Sandbox) -> R
     let lines = format!("delete {wan} 203.0.113.1\n{wan} 203.0.113.7/24 gateway 203.0.113.10");
     pair.commit_lines(Side::B, &lines)?;
     wait_for_record(&pair, "203.0.113.7")?;
-    ensure!(servers.wait_for("dyndns2", 2)?["text"] == "203.0.113.7");
+    ensure!(string_field(&servers.wait_for("dyndns2", 2)?, "text") == "203.0.113.7");
 
     let wrong = format!(
         "dynamic-dns branch.example.org dyndns2 password {PASSWORD}x\ndynamic-dns office.example.net nsupdate secret d3Jvbmc="

@@ -129,7 +129,7 @@ fn check_hostile_name_stays_text(pair: &Pair, servers: &Servers) -> Result<()> {
         "{mail}"
     );
     ensure!(
-        mail["to"] == serde_json::json!(["noc@example.org"])
+        integration::reply::array_field(&mail, "to") == ["noc@example.org"]
             && string_field(&mail, "text").contains(&line),
         "{mail}"
     );
@@ -150,8 +150,10 @@ pub(super) fn a_killed_active_node_gives_one_message_and_its_return_one_more(
         2,
         &["node b is now active", "node a does not answer"],
     )?;
-    let arrived_ms = servers.wait_for("mail", 2)?["unix_ms"]
-        .as_u64()
+    let arrived_ms = servers
+        .wait_for("mail", 2)?
+        .get("unix_ms")
+        .and_then(Value::as_u64)
         .map(u128::from);
     println!(
         "the mail arrived {:?} ms after the power cut",
@@ -249,8 +251,11 @@ pub(super) fn a_failing_receiver_is_reported_to_the_others_and_signs_of_life_arr
         "delete config authority router pair system notifications",
     )?;
     wait::until_true("the alarm to clear", || {
-        Ok(!pair.show(Side::B, "alarms")?["alarms"]
-            .to_string()
-            .contains("notification-failed"))
+        Ok(!Value::from(integration::reply::array_field(
+            &pair.show(Side::B, "alarms")?,
+            "alarms",
+        ))
+        .to_string()
+        .contains("notification-failed"))
     })
 }

@@ -38,7 +38,7 @@ def is_held(kind):
 
 
 class Mailbox:
-    async def handle_DATA(self, _server, _session, envelope):  # noqa: N802
+    async def handle_DATA(self, _server, _session, envelope):
         if is_held("mail"):
             await asyncio.sleep(HANG_S)
             return "451 too late"

@@ -34,7 +34,7 @@ fn take_step(pair: &mut Pair, member: Member, (action, state): (&str, &str)) -> 
         "two members are asked"
     );
     let (id, rest) = line.trim().split_once(' ').unwrap_or_default();
-    ensure!(rest == action, "{line}");
+    ensure!(rest.starts_with(action), "{line}");
     if let Member::Node(side) = member {
         pair.wait_until_active(side.other())?;
     }
@@ -62,7 +62,7 @@ fn wait_for_end(pair: &Pair, state: &str) -> Result<Value> {
     let has_ended = |side| {
         let reply: Value =
             serde_json::from_str(&cluster(pair, side, "upgrade progress --json")?.text)?;
-        ensure!(reply["state"] == state, "{reply}");
+        ensure!(string_field(&reply, "state") == state, "{reply}");
         Ok(Some(reply))
     };
     wait::until(state, || has_ended(Side::A))?;
@@ -86,10 +86,10 @@ pub(super) fn an_upgrade_and_its_rollback_take_the_members_in_turn_under_traffic
             "upgrade save",
             [first, second, Member::Witness],
         ),
-        ("reboot", "reboot save", [second, first, Member::Witness]),
+        ("reboot", "reboot", [second, first, Member::Witness]),
         (
             "upgrade rollback",
-            "rollback save",
+            "rollback",
             [first, second, Member::Witness],
         ),
     ] {
@@ -102,7 +102,7 @@ pub(super) fn an_upgrade_and_its_rollback_take_the_members_in_turn_under_traffic
         }
         let reply = wait_for_end(&pair, "done")?;
         ensure!(
-            reply["can_roll_back"] == (command != "upgrade rollback"),
+            reply.get("can_roll_back") == Some(&Value::Bool(command != "upgrade rollback")),
             "{reply}"
         );
     }
@@ -143,7 +143,7 @@ pub(super) fn a_failed_step_stops_the_upgrade_before_the_active_node(
         lab::site::LanOrWan::Wan,
         lab::link::LinkFault::CarrierLoss,
     )?;
-    pair.wait_for_ha_verdict(active, "degraded")?;
+    pair.wait_for_ha_verdict(active, "unprotected")?;
     cluster(&pair, active, "upgrade start")?.expect_exit(1, &["not protected"])?;
     pair.kill(Member::Witness)?;
     cluster(&pair, active, "reboot")?.expect_exit(1, &["witness is down"])

@@ -50,24 +50,7 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
         "a witness holds no configuration; run 'tandem backup' on a node"
     );
     let (file, is_stream) = (args.file.display(), is_standard_stream(&args.file));
-    if is_stream {
-        ensure!(
-            !args.json,
-            "--json needs a file, because the backup takes standard output"
-        );
-        ensure!(
-            !io::stdout().is_terminal(),
-            "standard output is a terminal; redirect it"
-        );
-    } else {
-        let metadata = args.file.metadata().ok();
-        let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
-        let is_backup = |text: String| text.starts_with(AGE_ARMOR) || backup::decode(&text).is_ok();
-        ensure!(
-            is_empty || read_text(&args.file).is_ok_and(is_backup),
-            "{file} exists and is not a valid backup; choose another name"
-        );
-    }
+    check_destination(args)?;
 
     let (configuration, revision) = running_configuration(&bootstrap).await?;
     // A configuration that this build cannot load must still be saved, so only its syntax matters.
@@ -108,6 +91,33 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
     })
 }
 
+fn check_destination(args: &BackupArgs) -> Result<()> {
+    let file = args.file.display();
+    if is_standard_stream(&args.file) {
+        ensure!(
+            !args.json,
+            "--json needs a file, because the backup takes standard output"
+        );
+        ensure!(
+            !io::stdout().is_terminal(),
+            "standard output is a terminal; redirect it"
+        );
+    } else {
+        let metadata = args.file.metadata().ok();
+        ensure!(
+            !args.file.is_dir(),
+            "{file} is a directory; name a file in it"
+        );
+        let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
+        let is_backup = |text: String| text.starts_with(AGE_ARMOR) || backup::decode(&text).is_ok();
+        ensure!(
+            is_empty || read_text(&args.file).is_ok_and(is_backup),
+            "{file} exists and is not a valid backup; choose another name"
+        );
+    }
+    Ok(())
+}
+
 fn is_standard_stream(file: &Path) -> bool {
     file == Path::new("-")
 }
@@ -128,6 +138,11 @@ pub(super) fn read_backup(file: &Path, identity: Option<&Path>) -> Result<Backup
         if text.starts_with(AGE_ARMOR) {
             let identity = identity
                 .context("it is encrypted; name the file from age-keygen with --identity")?;
+            // The argument is not repeated, because it may be the key itself.
+            ensure!(
+                identity.exists(),
+                "--identity must name the file from age-keygen"
+            );
             let mut age = Command::new("age");
             age.args(["--decrypt", "--identity"]).arg(identity);
             text = block_on_client(remote::program::run(&mut age, text.as_bytes()))?;

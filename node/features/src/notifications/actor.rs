@@ -104,7 +104,10 @@ impl Actor for Notifier {
                 .outcomes
                 .retain(|name, _| receivers.contains_key(name));
             let mut notices = Vec::new();
-            state.announced.remember_first_active(&seen);
+            // A single node that has just started is a backup, although no other router may be active.
+            if now >= self.silent_until || node.roles.is_active_for_first_group() {
+                state.announced.remember_first_active(&seen);
+            }
             if now >= self.silent_until {
                 notices = self.tracker.update(&mut state.announced, &seen, now);
             }

@@ -62,7 +62,10 @@ impl Message {
         let first = self.notices.first().map_or("", |it| &it.message);
         let mut subject = format!("[{}] {}: {first}", self.router, self.event());
         subject.truncate(subject.floor_char_boundary(MAX_SUBJECT_BYTES));
-        subject
+        match self.notices.len() {
+            0 | 1 => subject,
+            count => format!("{subject} (and {} more)", count - 1),
+        }
     }
 
     fn text(&self) -> String {

@@ -145,7 +145,7 @@ fn destination(route: &RouteMessage) -> (AddressFamily, u8, Option<&RouteAddress
         let RouteAttribute::Destination(address) = it else {
             return None;
         };
-        Some(address).filter(|_| route.header.destination_prefix_length > 0)
+        (route.header.destination_prefix_length > 0).then_some(address)
     });
     (
         route.header.address_family,

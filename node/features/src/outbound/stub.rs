@@ -119,7 +119,7 @@ async fn answer(outbound: &Outbound, bytes: &[u8], uses_tcp: bool) -> Result<Vec
     response.add_query(question.clone());
     match outbound.source_of(&question.name().to_ascii()).await? {
         NameSource::Local(addresses) if addresses.is_empty() => {
-            response.metadata.response_code = ResponseCode::NXDomain
+            response.metadata.response_code = ResponseCode::NXDomain;
         }
         NameSource::Local(addresses) => {
             let records = addresses

@@ -152,7 +152,7 @@ impl<C: PairControl> Driver<C> {
             Ok(Progress::Unchanged(text)) => Next::Check(text, false),
             Ok(Progress::Failed(text)) => Next::Stop(format!("{name}: {text}")),
             Ok(Progress::Requested) if waited >= ACCEPT_LIMIT => Next::Stop(format!(
-                "{name} does not run tandem-rollout.path, which is part of the Debian package"
+                "{name} does not take its step; check 'systemctl status tandem-rollout.path' there, or work by hand if it lacks the Debian package"
             )),
             _ if waited >= STEP_LIMIT => {
                 Next::Stop(format!("{name} has not finished within {STEP_LIMIT:?}"))

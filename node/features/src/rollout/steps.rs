@@ -124,7 +124,9 @@ impl Run {
 
     pub(super) fn stop(&mut self, reason: String) {
         if let Some(step) = self.current_step_mut() {
-            step.state = StepState::Failed;
+            if step.state != StepState::Waiting {
+                step.state = StepState::Failed;
+            }
             self.error = Some(reason);
         }
     }
@@ -138,7 +140,7 @@ impl Run {
     pub(super) fn record_change(&mut self, member: &str) {
         match self.action {
             Action::Upgrade if self.is_upgrade_complete => {
-                self.upgraded = [member.to_owned()].into()
+                self.upgraded = [member.to_owned()].into();
             }
             Action::Upgrade => drop(self.upgraded.insert(member.to_owned())),
             Action::Rollback => drop(self.upgraded.remove(member)),

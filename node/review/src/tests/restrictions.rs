@@ -47,6 +47,16 @@ fn assert_listed(lines: &str, parts: &[&str]) {
 }
 
 #[test]
+fn rule_for_the_nodes_linux_causes_no_warning() {
+    for settings in ["source router, action allow", "source router, action drop"] {
+        assert_eq!(
+            review_config(None, &office(&rule(5, settings)), None).problems,
+            []
+        );
+    }
+}
+
+#[test]
 fn office_example_overrules_nothing() {
     assert_eq!(overruled_access(&office("")), []);
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use proto::ops::{RolloutReply, ShowRolloutRequest, StartRolloutRequest};
-use tokio::time::Instant;
 
 use crate::args::RolloutArgs;
 use crate::client::Client;
@@ -25,7 +24,12 @@ pub(super) async fn run(
     let started = client.call(StartRolloutRequest { action }).await;
     let mut reply = started
         .map_err(|it| it.for_mutating_call(&options.socket, "tandem cluster upgrade progress"))?;
-    let (mut printed, mut answered_at) = (String::new(), Instant::now());
+    if reply.steps.iter().filter(|it| it.name != "backup").count() == 1
+        && reply.action != "rollback"
+    {
+        eprintln!("This router has one node, so it stops forwarding during the restart.");
+    }
+    let (mut printed, mut silence) = (String::new(), Duration::ZERO);
     while !no_wait && reply.state == "running" {
         if let Some(line) = current_step(&reply).filter(|it| *it != printed && !options.json) {
             eprintln!("{line}");
@@ -39,9 +43,9 @@ pub(super) async fn run(
                 .await
         };
         match asked.await {
-            Ok(next) => (reply, answered_at) = (next, Instant::now()),
-            Err(failure) if answered_at.elapsed() >= MAX_SILENCE => return Err(failure),
-            Err(_) => {}
+            Ok(next) => (reply, silence) = (next, Duration::ZERO),
+            Err(failure) if silence >= MAX_SILENCE => return Err(failure),
+            Err(_) => silence += POLL_INTERVAL,
         }
     }
     if let Some(error) = &reply.error {

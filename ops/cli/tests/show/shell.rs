@@ -410,6 +410,7 @@ async fn syntax_errors_show_a_caret_and_question_mark_lists_completions() {
         show system ?
         show events ?
         config authority service web scope ?
+        set router branch system notifications mail noc pasword swordfish
         show ha | ?";
     assert_transcript("shell_mistakes", lines).await;
 }

@@ -63,15 +63,8 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     if data_directory.is_none() {
         root.report_if_missing(file, "data-directory", "write data-directory = \"PATH\"");
     }
-    let [
-        configuration,
-        api_socket,
-        frr_directory,
-        dnsmasq,
-        snmpd,
-        chrony,
-        sources,
-    ] = OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
+    let paths = OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
+    let [initial, socket, frr, dnsmasq, snmpd, chrony, sources] = paths;
     let unchecked = root.read_strings(file, "unchecked-devices");
     let store: Option<StorageEngineSetting> = part::read_keyword(&mut root, file, "store");
     let port: Option<PacketSocketSetting> = part::read_keyword(&mut root, file, "port");
@@ -96,15 +89,14 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         cluster_name: cluster?.value,
         router: router?.value,
         local_id: local?.id,
-        api_socket: api_socket_path(api_socket, &data_directory.as_ref()?.value, file),
+        api_socket: api_socket_path(socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
-        initial_config_file: configuration.map(|path| path.value),
-        frr_directory: frr_directory
-            .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
-        snmpd_program: snmpd.map_or_else(|| DEFAULT_SNMPD_PROGRAM.into(), |path| path.value),
-        chrony_socket: chrony.map_or_else(|| DEFAULT_CHRONY_SOCKET.into(), |it| it.value),
-        chrony_sources: sources.map_or_else(|| DEFAULT_CHRONY_SOURCES.into(), |it| it.value),
-        dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
+        initial_config_file: initial.map(|path| path.value),
+        frr_directory: path_or(frr, DEFAULT_FRR_DIRECTORY),
+        snmpd_program: path_or(snmpd, DEFAULT_SNMPD_PROGRAM),
+        chrony_socket: path_or(chrony, DEFAULT_CHRONY_SOCKET),
+        chrony_sources: path_or(sources, DEFAULT_CHRONY_SOURCES),
+        dnsmasq_program: path_or(dnsmasq, DEFAULT_DNSMASQ_PROGRAM),
         devices_without_link_probes: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: sorted_by_id(members),
         membership_version: membership_version.unwrap_or_default(),
@@ -119,6 +111,10 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         max_member_rtt_ms: rtt_ms.unwrap_or_default(),
         election_timeout,
     })
+}
+
+fn path_or(path: Option<Located<std::path::PathBuf>>, default: &str) -> std::path::PathBuf {
+    path.map_or_else(|| default.into(), |it| it.value)
 }
 
 fn sorted_by_id(members: Vec<Located<Member>>) -> Vec<Member> {

@@ -67,8 +67,8 @@ section! {
     #[non_exhaustive]
     pub struct FirewallRule(block);
 
-    /// A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an
-    /// omitted one matches everything.
+    /// A rule for transit traffic, peer sessions, traffic to the router and that of the nodes' Linux. A flow must meet
+    /// all its conditions; an omitted one matches everything.
     RULE = list("rule") {
         /// The rule's position; lower numbers are evaluated first.
         RULE_NUMBER = number("number", 1, 999_999) => number: u32;

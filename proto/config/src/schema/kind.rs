@@ -141,11 +141,7 @@ impl Kind {
     /// Checks that `text` is a valid value of this type.
     pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         match *self {
-            Self::Flag => {
-                let is_flag = matches!(text, "true" | "false");
-                let reason = "it is neither true nor false";
-                require(is_flag, reason, "type one of the two")
-            }
+            Self::Flag => check_flag(text),
             Self::Number { min, max, step } => check_number(text, min, max, step),
             Self::NumberOr { words, .. } if words.contains(&text) => Ok(()),
             Self::NumberOr { min, max, words } => {
@@ -311,6 +307,15 @@ fn check_public_key(text: &str) -> Result<(), InvalidValue> {
     let is_valid = crate::key_pair::PublicKey::parse(text).is_some();
     let next_step = "type the 44 characters that 'show peers' or 'wg show' prints on the peer";
     require(is_valid, "it is not a public key", next_step)
+}
+
+fn check_flag(text: &str) -> Result<(), InvalidValue> {
+    let is_flag = matches!(text, "true" | "false");
+    require(
+        is_flag,
+        "it is neither true nor false",
+        "type one of the two",
+    )
 }
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), InvalidValue> {

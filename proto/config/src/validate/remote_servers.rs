@@ -64,13 +64,15 @@ pub(super) fn check_remote_servers(
             ));
         }
         for sftp in limited_entries(backup, &BACKUP_SFTP, findings) {
-            if !sftp.value_texts(&SFTP_HOST_KEY).all(is_ssh_public_key) {
+            for key in sftp
+                .value_texts(&SFTP_HOST_KEY)
+                .filter(|it| !is_ssh_public_key(it))
+            {
                 let next_step = "type the key's type and its base64 text in quotes, as in the server's /etc/ssh/ssh_host_ed25519_key.pub";
-                findings.error(sftp.leaf_problem(
-                    &SFTP_HOST_KEY,
-                    "it is not a public key of SSH",
-                    next_step,
-                ));
+                findings.error(
+                    sftp.leaf_problem(&SFTP_HOST_KEY, "it is not a public key of SSH", next_step)
+                        .with_value(key),
+                );
             }
         }
         for https in limited_entries(backup, &BACKUP_HTTPS, findings) {

@@ -67,7 +67,11 @@ pub enum JoinError {
     #[error("the cluster refused: {0}")]
     Refused(String),
     /// No address in the token gave a usable reply.
-    #[error("no member of the cluster answered:\n{}", format_attempts(tried))]
+    #[error(
+        "no member of the cluster answered:\n{}{}",
+        format_attempts(tried),
+        loopback_advice(tried)
+    )]
     Unreachable {
         /// Each address that was tried, with its error.
         tried: Vec<(SocketAddr, String)>,
@@ -75,6 +79,14 @@ pub enum JoinError {
     /// The join reply is malformed, or does not match the token or the request.
     #[error("the answer cannot be used: {0}")]
     InvalidReply(String),
+}
+
+fn loopback_advice(tried: &[(SocketAddr, String)]) -> &'static str {
+    if tried.iter().all(|it| it.0.ip().is_loopback()) {
+        "\nThe token has only a loopback address. Move that node with 'tandem cluster set-address', and create a new token"
+    } else {
+        ""
+    }
 }
 
 fn format_attempts(tried: &[(SocketAddr, String)]) -> String {

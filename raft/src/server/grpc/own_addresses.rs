@@ -44,7 +44,9 @@ pub(super) fn incoming(
         open: BTreeMap::new(),
         connections: SelectAll::new(),
     };
-    initial.into_iter().for_each(|it| listeners.add(it));
+    for listener in initial {
+        listeners.add(listener);
+    }
     stream::unfold(listeners, |mut listeners| async move {
         loop {
             listeners.follow_member_list();
@@ -98,7 +100,7 @@ impl Listeners {
             match listen(address) {
                 Ok(listener) => self.add(listener),
                 Err(error) => {
-                    tracing::error!(%address, %error, "cannot listen on this member's new address")
+                    tracing::error!(%address, %error, "cannot listen on this member's new address");
                 }
             }
         }

@@ -96,7 +96,7 @@ pub(super) fn check_url_with_query(text: &str) -> Result<(), InvalidValue> {
     require(
         is_valid,
         "it is not an http or https URL without a user name or fragment",
-        "type one such as https://lists.example/drop.txt, with at most 255 characters of path and 1024 of query",
+        "type one such as https://server.example/path, with at most 255 characters of path and 1024 of query",
     )
 }
 

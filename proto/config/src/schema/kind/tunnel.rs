@@ -149,7 +149,7 @@ pub(super) fn check_certificate(text: &str) -> Result<(), InvalidValue> {
     require(
         first_tag_in_pem(text) == Some(DER_SEQUENCE_TAG),
         "it is not one certificate of at most 8 KB",
-        "type the output of: openssl x509 -in FILE -outform der | base64 -w0",
+        "for each certificate of a chain, type the output of: openssl x509 -in FILE -outform der | base64 -w0",
     )
 }
 
