@@ -78,3 +78,81 @@ jobs:
           name: debian-package
           path: target/debian/*.deb
           if-no-files-found: error
+
+  demo:
+    if: github.ref_type == 'tag'
+    needs: [gate, advisories, package]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.100-bookworm
+      # The demo creates network namespaces.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the demo
+        run: |
+          git config --global --add safe.directory "$PWD"
+          cargo build --locked --profile dist
+          install -D --strip target/dist/tandem release/tandem-demo
+          release/tandem-demo demo
+      - uses: actions/upload-artifact@v6
+        with:
+          name: demo
+          path: release/tandem-demo
+          if-no-files-found: error
+
+  # This job has the signing key, so it builds no Rust.
+  publish:
+    needs: demo
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    environment: github-pages
+    permissions:
+      contents: write
+      pages: write
+      id-token: write
+    container:
+      image: debian:12
+      # mmdebstrap mounts /dev, /proc and /sys.
+      options: --privileged --init
+    env:
+      GNUPGHOME: /tmp/gnupg
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v6
+        with:
+          path: release
+          merge-multiple: true
+      - run: .ci/packages apt-utils ca-certificates dosfstools e2fsprogs genimage gh gnupg mmdebstrap mtools qemu-utils xz-utils
+      - id: pages
+        uses: actions/configure-pages@v5
+      - name: Sign the apt repository
+        env:
+          APT_SIGNING_KEY: ${{ secrets.APT_SIGNING_KEY }}
+        run: |
+          mkdir -m 700 "$GNUPGHOME"
+          printenv APT_SIGNING_KEY | gpg --batch --import
+          ops/packaging/build-repository repository release/*.deb
+          rm -r "$GNUPGHOME"
+      - name: Build the disk images
+        env:
+          REPOSITORY: ${{ steps.pages.outputs.base_url }}/
+        run: |
+          ops/packaging/build-image release/*.deb --repository "$REPOSITORY" --keyring repository/tandem.gpg --output release
+          xz --threads 0 release/tandem.img
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: repository
+      - uses: actions/deploy-pages@v4
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          REPOSITORY: ${{ steps.pages.outputs.base_url }}/
+        run: >
+          gh release create "$GITHUB_REF_NAME" release/* --repo "$GITHUB_REPOSITORY" --verify-tag
+          --notes "The apt repository is $REPOSITORY. CHANGELOG.md has the upgrade steps."
