@@ -116,7 +116,10 @@ fn overlong_token_causes_one_short_error() {
 #[test]
 fn errors_quote_at_most_80_characters_of_a_value() {
     let long = "1".repeat(255);
+    // A word that is too long for any leaf may be a key.
     let problems = check(&format!("config authority name {long}x1")).unwrap_err();
+    assert!(problems.iter().all(|problem| problem.value.is_none()));
+    let problems = check(&format!("config authority name {long}")).unwrap_err();
     assert!(
         problems
             .iter()

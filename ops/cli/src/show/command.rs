@@ -663,6 +663,7 @@ Examples:
     ///
     /// Columns:
     ///   - State: selected, usable or unusable.
+    ///   - Last success (UTC): When the server last answered.
     ///   - Detail: The stratum, and how far the clock is ahead of the source.
     #[command(verbatim_doc_comment)]
     #[command(after_help = "Examples:\n  tandem show time")]
