@@ -62,7 +62,7 @@ def build_image(package: Path) -> None:
 def build_network() -> None:
     for segment in SEGMENTS:
         network.add_bridge(segment)
-        for machine in "abc":
+        for machine in "abcd":
             network.add_tap(f"{machine}-{segment}", segment)
     for host, segment in ((CLIENT, "lan"), (PROVIDER, "wan")):
         host.create()
@@ -123,7 +123,7 @@ class Site:
         self.machines = [self.a, self.b]
 
     def wait_until_protected(self) -> None:
-        for machine in (self.a, self.b):
+        for machine in self.machines:
             wait_for(f"the verdict 'protected' on {machine.name}", Node(machine.name, machine.shell).is_protected)
 
     def require_version(self, suffix: str) -> None:
@@ -193,24 +193,30 @@ def upgrade(site: Site) -> None:
     site.require_version("+new")
 
 
+def log_in_after_cloud_init(machine: Machine) -> None:
+    # login gives up after a minute, which an emulated machine may need while it boots.
+    machine.expect(r"Cloud-init [^\n]* finished")
+    machine.answer("", "")
+    machine.log_in()
+
+
+def boot_with_seed(name: str, first_boot_arguments: str) -> Machine:
+    settings = {
+        "chpasswd": {"expire": False, "users": [{"name": "root", "password": PASSWORD, "type": "text"}]},
+        "runcmd": [f"tandem-first-boot {first_boot_arguments}", NO_DEBIAN_SOURCE],
+    }
+    (WORK / "user-data").write_text(f"#cloud-config\n{json.dumps(settings)}\n")
+    shell(f"echo 'instance-id: {name}' >meta-data; genisoimage -quiet -o {name}.iso -V cidata -J -r user-data meta-data")
+    machine = Machine(name, IMAGE, SEGMENTS, uefi=False, seed=WORK / f"{name}.iso")
+    log_in_after_cloud_init(machine)
+    return machine
+
+
 def cloud_init(site: Site) -> None:
     """Puts a single node that nobody touches in the place of the pair."""
     for machine in site.machines:
         machine.power_off()
-    settings = {
-        "chpasswd": {"expire": False, "users": [{"name": "root", "password": PASSWORD, "type": "text"}]},
-        "runcmd": [
-            "tandem-first-boot new none --lan enp0s2 --lan-address 192.0.2.1/24 --wan enp0s3 --wan-address dhcp",
-            NO_DEBIAN_SOURCE,
-        ],
-    }
-    (WORK / "user-data").write_text(f"#cloud-config\n{json.dumps(settings)}\n")
-    shell("echo 'instance-id: c' >meta-data; genisoimage -quiet -o seed.iso -V cidata -J -r user-data meta-data")
-    single = Machine("c", IMAGE, SEGMENTS[:2], uefi=False, seed=WORK / "seed.iso")
-    site.machines = [single]
-    single.expect(r"Cloud-init [^\n]* finished")
-    single.answer("", "")
-    single.log_in()
+    site.machines = [boot_with_seed("c", "new none --lan enp0s2 --lan-address 192.0.2.1/24 --wan enp0s3 --wan-address dhcp")]
     wait_for_internet()
 
 
@@ -225,16 +231,22 @@ def rollback(site: Site) -> None:
 def reboot(site: Site) -> None:
     (single,) = site.machines
     single.shell("tandem cluster reboot --no-wait")
-    # login gives up after a minute, which an emulated machine may need while it boots.
-    single.expect(r"Cloud-init [^\n]* finished")
-    single.answer("", "")
-    single.log_in()
+    log_in_after_cloud_init(single)
     wait_for("the end of the step", lambda: "reboot is done" in single.shell("tandem cluster upgrade progress"))
     wait_for_internet()
 
 
+def second_node(site: Site) -> None:
+    (first,) = site.machines
+    with traffic():
+        first.shell("tandem-first-boot ha enp0s4")
+        token = json.loads(first.shell("tandem cluster token --json 2>/dev/null"))["token"]
+        site.machines.append(boot_with_seed("d", f"join {token}"))
+        site.wait_until_protected()
+
+
 # Each check needs those before it.
-CHECKS = (no_secrets, first_boot, broken_package, upgrade, cloud_init, rollback, reboot)
+CHECKS = (no_secrets, first_boot, broken_package, upgrade, cloud_init, rollback, reboot, second_node)
 
 
 def run_checks() -> int:
