@@ -15,7 +15,7 @@ use nix::sys::socket::SockaddrStorage;
 use rtnetlink::RouteMessageBuilder;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use types::NodeId;
@@ -155,10 +155,12 @@ fn destination(route: &RouteMessage) -> (AddressFamily, u8, Option<&RouteAddress
 }
 
 async fn delete_routes_except(netlink: &Netlink, wanted: &[RouteMessage]) -> Result<()> {
+    // A dump also has the path MTUs that the kernel has cached, which cannot be deleted.
     let is_in_table = |route: &RouteMessage| {
         route
             .attributes
             .contains(&RouteAttribute::Table(LINUX_TABLE))
+            && !route.header.flags.contains(RouteFlags::Cloned)
     };
     let dump = netlink.handle.route().dump().execute();
     let present: Vec<_> = dump

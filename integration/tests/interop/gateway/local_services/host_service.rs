@@ -180,7 +180,16 @@ pub(super) fn host_service_port_is_reachable_only_if_its_access_policy_allows(
     pair.wait_until_ready()?;
     pair.terminate(Member::Node(active))?;
     let after = kernel_routing_state(pair.host(Member::Node(active)))?;
-    ensure!(after == before, "{before}\n{after}");
+    // A node that stops also removes the link by which its Linux reaches the Internet.
+    let is_kept = |line: &&str| {
+        ["tandem-out", " 7401", " 7402"]
+            .iter()
+            .all(|it| !line.contains(it))
+    };
+    ensure!(
+        after.lines().eq(before.lines().filter(is_kept)),
+        "{before}\n{after}"
+    );
     Ok(())
 }
 
