@@ -220,8 +220,8 @@ fn forward_that_bypasses_inbound_rules_meets_the_outbound_ones() {
         &import,
         &[
             "delete this line to accept that a firewall rule allows the forward's flows",
-            "firewall rule 5 description \"the connections of the nodes' Linux\" source router action allow exit rule 10",
-            "rule 10 ingress-interface wan egress-interface servers source !trusted destination 198.18.20.80 protocol tcp destination-port 22 action drop",
+            "firewall rule 10 description \"the connections of the nodes' Linux\" source router action allow exit rule 20",
+            "rule 20 ingress-interface wan egress-interface servers source !trusted destination 198.18.20.80 protocol tcp destination-port 22 action drop",
         ],
     );
 }

@@ -105,10 +105,12 @@ pub(super) fn both_nodes_of_an_imported_site_reach_the_internet(sandbox: &Sandbo
         .args(["import", "vyos"])
         .arg(file)
         .output()?;
-    let (pair, _servers) = start(
-        sandbox,
-        crate::router().config(&String::from_utf8(output.stdout)?),
-    )?;
+    let mut config = String::from_utf8(output.stdout)?;
+    for subnet in ["192.0.2", "203.0.113"] {
+        let placeholder = format!("\"SUPPLY: the own address of node b in {subnet}.0/24\"");
+        config = config.replace(&placeholder, &format!("{subnet}.3"));
+    }
+    let (pair, _servers) = start(sandbox, crate::router().config(&config))?;
     check_internet(&pair, WAN_ADDRESS)
 }
 

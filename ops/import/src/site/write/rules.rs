@@ -8,6 +8,11 @@ use crate::statement::{Statement, placeholder};
 const LAST_RULE_NUMBER: &str = "999999";
 
 pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
+    // The imported rules are for other hosts' flows, and would also match those of the nodes' Linux.
+    let first = firewall.add_block("rule", &["10"]);
+    first.describe("the connections of the nodes' Linux");
+    first.add_leaf("source", "router");
+    first.set("action", "allow");
     for rule in &site.rules {
         if rule.matching.is_empty() {
             site.notes.dropped(
@@ -51,12 +56,6 @@ pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
             block.set("log", "true");
         }
     }
-    // The imported rules are for other hosts' flows, and would also match those of the nodes' Linux.
-    let first = firewall.add_block("rule", &["5"]);
-    first.describe("the connections of the nodes' Linux");
-    first.add_leaf("source", "router");
-    first.set("action", "allow");
-    firewall.body.rotate_right(1);
     let last = firewall.add_block("rule", &[LAST_RULE_NUMBER]);
     last.describe("default deny");
     last.set("action", "drop");
