@@ -26,7 +26,8 @@ ONLY = {
     ("POST", "/system/support-bundle"): READ,
     **{it: READ for it in [("POST", "/trace"), ("GET", "/firewall"), ("GET", "/services"), ("GET", "/tenants")]},
     **{it: WRITE for it in [("PUT", "/config"), ("PATCH", "/config"), ("POST", "/config/confirm")]},
-    **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace"]},
+    **{("POST", f"/cluster/{it}"): {"admin"} for it in ["invite", "replace", "rollout"]},
+    ("POST", "/system/backup/download"): {"admin"},
     **{("POST", it): EVERYBODY for it in ["/stats/clear", "/ws/ticket", "/logout", "/account"]},
 }
 # What lets an order pass the gate and do nothing.

@@ -58,7 +58,15 @@ mod tests {
     fn caller_without_capabilities_may_only_read_operational_state() {
         assert_eq!(
             methods_requiring(Requirement::Everything),
-            ["Invite", "Replace", "StartCapture", "ReadCapture"].into()
+            [
+                "Invite",
+                "Replace",
+                "StartCapture",
+                "ReadCapture",
+                "DownloadBackup",
+                "StartRollout"
+            ]
+            .into()
         );
         assert!(methods_requiring(Requirement::Nothing).len() > 20);
         for method in methods_requiring(Requirement::Nothing) {

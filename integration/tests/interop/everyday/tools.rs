@@ -34,13 +34,10 @@ pub(super) fn ping_resolves_names_and_capture_prints_its_packets(sandbox: &Sandb
         "service-ping www.example tenant lan count 1 timeout 5",
         &["reply from 198.51.100.7"],
     )?;
-    for (side, why) in [
-        (rig.pair.active, "does not exist"),
-        (rig.pair.active.other(), "active node"),
-    ] {
+    for side in [rig.pair.active, rig.pair.active.other()] {
         rig.pair
             .run_cli(side, &["ping", "missing.example"])?
-            .expect_exit(1, &["cannot resolve missing.example", why])?;
+            .expect_exit(1, &["cannot resolve missing.example", "does not exist"])?;
     }
     // By now, each node has received the other's IGMP reports.
     let drops = rig.shell(&["show drops recent reason multicast"])?;
