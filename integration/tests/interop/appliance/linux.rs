@@ -116,15 +116,15 @@ pub(super) fn both_nodes_of_an_imported_site_reach_the_internet(sandbox: &Sandbo
 
 fn check_only_replies_enter_until_a_rule_ends_them(pair: &Pair) -> Result<()> {
     let server = bind_udp(&pair.network.server, SERVER.into())?;
-    let strangers = [
+    let other_hosts = [
         bind_udp(&pair.network.server, SERVER.into())?,
         bind_udp(&pair.network.client, CLIENT.into())?,
     ];
     let mut flows = Vec::new();
     for side in Side::BOTH {
         let (socket, public) = reach(pair, side, &server)?;
-        for stranger in &strangers {
-            stranger.send_to(b"stranger", public)?;
+        for host in &other_hosts {
+            host.send_to(b"unsolicited", public)?;
         }
         server.send_to(b"reply", public)?;
         ensure!(receive_datagram(&socket)?.0 == b"reply");
