@@ -84,11 +84,15 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "tunnel",
-        &["netlink", "types", "wire", "config", "runtime", "xdp"],
+        &[
+            "netlink", "types", "wire", "config", "runtime", "xdp", "remote",
+        ],
     ),
     (
         "dhcp",
-        &["netlink", "types", "wire", "config", "alarms", "runtime"],
+        &[
+            "netlink", "types", "wire", "config", "session", "alarms", "runtime", "remote",
+        ],
     ),
     (
         "ops",

@@ -180,8 +180,7 @@ fn start_subsystems(
 ) -> anyhow::Result<(Api, PeerHandlers)> {
     let (packets, packet_events) = mailbox(features::sessions::EVENT_QUEUE_CAPACITY);
     let process = data_plane_process_params(bootstrap, &cluster);
-    let address_sets = AddressSets::load(&bootstrap.data_directory, running.valid.committed());
-    running.fetched_addresses = address_sets.fetched_addresses();
+    let address_sets = load_address_sets(bootstrap, &identity, &mut running, clock);
     let (router, node) = identity.find_router_and_node(&running.valid)?;
     let gates = GroupEpochGates::new_closed(router.redundancy_groups.len());
     let group_assignment = GroupAssignment::of(router, node);
@@ -228,6 +227,7 @@ fn start_subsystems(
     let links = LinkWatcher::start(clock, subsystem).context("cannot follow link events")?;
     let inputs = features::Inputs {
         data_plane_events: packet_events,
+        down_tunnels: runtime::watch::Sender::default(),
         first_forward_times,
         address_sets,
         tunnel_networks,
@@ -328,4 +328,25 @@ fn shutdown_steps(api: &Api) -> ShutdownSteps {
         is_single_node: api.view.identity.peer().is_none(),
         routing: api.view.features.routing.clone(),
     }
+}
+
+/// Loads the stored lists, and gives `running` the inputs that its rules have now.
+fn load_address_sets(
+    bootstrap: &Bootstrap,
+    identity: &NodeIdentity,
+    running: &mut RunningConfig,
+    clock: Clock,
+) -> AddressSets {
+    let address_sets = AddressSets::load(
+        &bootstrap.data_directory,
+        running.valid.committed(),
+        identity.router.as_str(),
+    );
+    running.fetched_addresses = plan::schedules::at_time(
+        &address_sets.fetched_addresses(),
+        &running.valid.authority().firewall,
+        clock.unix_millis(),
+    )
+    .into();
+    address_sets
 }

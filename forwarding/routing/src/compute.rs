@@ -75,7 +75,19 @@ impl ComputedRoutes {
         found: Result<Target, UnresolvedReason>,
     ) {
         match found {
-            Ok(target) => {
+            Ok(mut target) => {
+                // Equal routes without a gateway, as through tunnels, share the sessions.
+                let known = self
+                    .fib
+                    .get(route.prefix)
+                    .filter(|it| (it.origin(), it.distance()) == (Origin::Static, route.distance));
+                if let (Some(Target::Hops(others)), Target::Hops(hops)) =
+                    (known.map(|it| it.target()), &mut target)
+                    && others.iter().chain(&*hops).all(|it| it.gateway.is_none())
+                {
+                    hops.extend(others);
+                    self.fib.set(route.prefix, None);
+                }
                 let path = Path::new(Origin::Static, route.distance, target);
                 self.fib.insert_if_better(route.prefix, path);
             }

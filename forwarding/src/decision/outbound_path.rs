@@ -93,8 +93,8 @@ impl BatchEnv {
 
     /// The rule that decides the flow `key` of `service`, which leaves from `source_ip` by `hop`.
     ///
-    /// The node's own services are exempt: a block list that has not been fetched yet would stop its own download, and
-    /// the notification about that.
+    /// The node's own services obey only the rules with `source router`, and no list that is missing: that would stop its
+    /// own download, and the notification about it.
     pub(crate) fn rule_for_router_flow(
         &self,
         service: PuntService,
@@ -102,7 +102,11 @@ impl BatchEnv {
         (source_ip, hop): (IpAddr, Hop),
         is_new: bool,
     ) -> Option<&FirewallRule> {
-        if service != PuntService::Linux {
+        let (firewall, is_of_linux) = (
+            self.topology.plan.policy.firewall(),
+            service == PuntService::Linux,
+        );
+        if !is_of_linux && !firewall.has_rules_for_router() {
             return None;
         }
         let (ingress, src) = (
@@ -115,16 +119,15 @@ impl BatchEnv {
             tenant: None,
             key: FlowKey { src, ..*key },
             facts: FlowFacts {
-                is_new_transit: is_new,
+                is_new_transit: is_new && is_of_linux,
                 ..self.decider().flow_facts(ingress, key, Some(hop))
             },
         };
-        self.topology
-            .plan
-            .policy
-            .firewall()
-            .evaluate(&flow, key.dst, None)
-            .deciding
+        if is_of_linux {
+            firewall.evaluate(&flow, key.dst, None).deciding
+        } else {
+            firewall.first_match_for_router(&flow)
+        }
     }
 
     /// The interfaces whose DHCP lease names the destination of `key` as a DNS resolver.

@@ -183,7 +183,7 @@ impl<'a> ForwardingDecider<'a> {
     ) -> Result<TunnelPath, DropReason> {
         let (plan, remote) = (tunnel.plan, key.dst.ip);
         let (source, used) = match &plan.transport {
-            TunnelTransport::WireGuard { endpoints, .. } => {
+            TunnelTransport::Translated { endpoints, .. } => {
                 (None, used.filter(|_| !endpoints.contains(&key.dst)))
             }
             TunnelTransport::Ipsec { .. } => (Some(key.src.ip), used),

@@ -8,8 +8,12 @@ use types::{Endpoint, FlowKey, Giid, Protocol};
 use super::plan::{Interface, InterfacePlan, Topology};
 use super::scope::is_link_local_v6;
 
-/// The UDP ports of IKE, and of ESP in UDP (RFC 7296 §2.23).
-const IKE_PORTS: [u16; 2] = [500, 4_500];
+/// IKE, ESP in UDP (RFC 7296 §2.23) and ESP.
+const IPSEC_PORTS: [(Protocol, u16); 3] = [
+    (Protocol::UDP, 500),
+    (Protocol::UDP, 4_500),
+    (Protocol::ESP, 0),
+];
 
 /// The settings for the encrypted packets of one tunnel.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -25,8 +29,10 @@ pub struct TunnelPlan {
 /// The protocol and endpoints of a tunnel's encrypted packets.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum TunnelTransport {
-    /// UDP from [`TunnelPlan::WIREGUARD_ADDRESSES`], which is translated to an uplink's address.
-    WireGuard {
+    /// WireGuard or OpenVPN from [`TunnelPlan::TRANSLATED_ADDRESSES`], which are translated to an uplink's address.
+    Translated {
+        /// UDP, or TCP for OpenVPN.
+        protocol: Protocol,
         /// The local port, before and after translation.
         port: u16,
         /// The configured endpoints of peers. The router chooses the uplink for these; other peers choose their own.
@@ -42,19 +48,21 @@ pub enum TunnelTransport {
 }
 
 impl TunnelPlan {
-    /// The IPv4 and IPv6 address of WireGuard in the namespace of each tunnel.
-    pub const WIREGUARD_ADDRESSES: [IpAddr; 2] = [
+    /// The IPv4 and IPv6 address of WireGuard and OpenVPN in the namespace of each tunnel.
+    pub const TRANSLATED_ADDRESSES: [IpAddr; 2] = [
         IpAddr::V4(Ipv4Addr::new(198, 19, 240, 3)),
         IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 3)),
     ];
 
     /// The local protocols and ports. ESP has port 0.
     pub fn ports(&self) -> impl Iterator<Item = (Protocol, u16)> {
-        let (udp, esp) = match &self.transport {
-            TunnelTransport::WireGuard { port, .. } => (core::slice::from_ref(port), None),
-            TunnelTransport::Ipsec { .. } => (IKE_PORTS.as_slice(), Some((Protocol::ESP, 0))),
+        let ports = match self.transport {
+            TunnelTransport::Translated { protocol, port, .. } => {
+                [Some((protocol, port)), None, None]
+            }
+            TunnelTransport::Ipsec { .. } => IPSEC_PORTS.map(Some),
         };
-        udp.iter().map(|it| (Protocol::UDP, *it)).chain(esp)
+        ports.into_iter().flatten()
     }
 
     pub(crate) fn has_port(&self, protocol: Protocol, port: u16) -> bool {
@@ -70,7 +78,7 @@ impl TunnelPlan {
 
     pub(crate) const fn local_address(&self) -> Option<IpAddr> {
         match self.transport {
-            TunnelTransport::WireGuard { .. } => None,
+            TunnelTransport::Translated { .. } => None,
             TunnelTransport::Ipsec { local_address, .. } => local_address,
         }
     }
@@ -78,7 +86,7 @@ impl TunnelPlan {
     /// The only addresses that the tunnel exchanges packets with; `None` if it accepts any.
     pub fn remote_addresses(&self) -> Option<&[IpAddr]> {
         match &self.transport {
-            TunnelTransport::WireGuard { .. } => None,
+            TunnelTransport::Translated { .. } => None,
             TunnelTransport::Ipsec {
                 remote_addresses, ..
             } => remote_addresses.as_deref(),
@@ -87,8 +95,8 @@ impl TunnelPlan {
 
     /// The key with which the VPN program answers the flow `inbound`.
     pub(crate) const fn outbound_key(&self, inbound: &FlowKey) -> FlowKey {
-        let (mut key, [v4, v6]) = (inbound.reversed(), Self::WIREGUARD_ADDRESSES);
-        if matches!(self.transport, TunnelTransport::WireGuard { .. }) {
+        let (mut key, [v4, v6]) = (inbound.reversed(), Self::TRANSLATED_ADDRESSES);
+        if matches!(self.transport, TunnelTransport::Translated { .. }) {
             key.src.ip = if key.src.ip.is_ipv4() { v4 } else { v6 };
         }
         key
@@ -166,13 +174,13 @@ impl Topology {
         candidates.min_by_key(|it| it.plan.remote_addresses().is_none())
     }
 
-    /// Whether a host's session must not have the replies `reply`, because they address a tunnel's UDP port, or are ESP
+    /// Whether a host's session must not have the replies `reply`, because they address a tunnel's port, or are ESP
     /// from a tunnel's configured peer.
     pub(crate) fn is_reserved_for_tunnel(&self, reply: &FlowKey) -> bool {
         self.tunnels_listening_on(reply.protocol, reply.dst)
             .any(|it| {
                 let remotes = it.plan.remote_addresses().unwrap_or_default();
-                reply.protocol == Protocol::UDP || remotes.contains(&reply.src.ip)
+                reply.protocol != Protocol::ESP || remotes.contains(&reply.src.ip)
             })
     }
 }

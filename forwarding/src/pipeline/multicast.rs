@@ -35,7 +35,7 @@ impl<'a, 'o, O: Outbox> Multicast<'a, 'o, O> {
         }
     }
 
-    /// Handles IGMP, MLD, mDNS and packets to routable groups. Returns `None` for other group frames.
+    /// Handles IGMP, MLD, relayed UDP and packets to routable groups. Returns `None` for other group frames.
     pub(super) fn handle_multicast(
         &mut self,
         interface: &Interface,
@@ -63,6 +63,14 @@ impl<'a, 'o, O: Outbox> Multicast<'a, 'o, O> {
                     .punt()
                     .punt_to_service(PuntService::Mdns, interface, packet)?;
             return Ok(is_taken.then_some(Outcome::Consumed));
+        }
+        if packet.ip.protocol == Protocol::UDP
+            && self
+                .output
+                .punt()
+                .punt_to_service(PuntService::BroadcastRelay, interface, packet)?
+        {
+            return Ok(Some(Outcome::Consumed));
         }
         if !multicast::is_routable_group(packet.ip.dst) {
             return Ok(None);

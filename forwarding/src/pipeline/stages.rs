@@ -352,12 +352,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
         let action = self.tunnels().handle_packet(interface, packet, key)?;
-        Some(action.and_then(|action| match action {
-            TunnelAction::Forward(hit) => self.forward(packet, hit, None),
-            TunnelAction::ForwardIcmpError(hit, error) => {
-                self.forward_icmp_error_of_session(packet, &error, hit)
+        Some(action.and_then(|action| {
+            match action {
+                TunnelAction::Forward(hit) => classify_tcp_segment(&packet.ip)
+                    .and_then(|segment| self.forward(packet, hit, segment)),
+                TunnelAction::ForwardIcmpError(hit, error) => {
+                    self.forward_icmp_error_of_session(packet, &error, hit)
+                }
+                TunnelAction::Done(outcome) => Ok(outcome),
             }
-            TunnelAction::Done(outcome) => Ok(outcome),
         }))
     }
 

@@ -4,8 +4,8 @@
 //! offloaded. A packet from a new remote end reaches the VPN program without a session, within a rate limit, and the
 //! program's reply opens one. A flood that the program ignores therefore uses no sessions.
 
-use session::Translation;
 use session::table::{NewSession, SessionMatch};
+use session::{SegmentKind, Translation};
 use types::{Direction, DropReason, FlowKey, Hop, Protocol, Resource};
 use wire::Payload;
 use wire::icmp::ErrorCause;
@@ -14,7 +14,7 @@ use wire::packet::IcmpError;
 use super::Outcome;
 use super::output::Output;
 use super::output::egress::{MtuCheckResult, check_mtu};
-use super::packet::Packet;
+use super::packet::{Packet, classify_tcp_segment};
 use super::revalidate::Revalidator;
 use super::sessions::{Sessions, forward_direction_match};
 use crate::decision::tunnel_path::TunnelPath;
@@ -107,7 +107,11 @@ impl<'a, 'o, O: Outbox> Tunnels<'a, 'o, O> {
         }
         let used = self.arrivals.get(key, env.now);
         let path = env.decider().path_for_tunnel_flow(tunnel, key, used)?;
-        if let Some(hit) = self.open_tunnel_session(tunnel, key, path) {
+        // Anyone can cause a SYN-ACK or a reset, so these open no session.
+        let segment = classify_tcp_segment(&packet.ip)?;
+        if !matches!(segment, Some(SegmentKind::SynAck | SegmentKind::Rst))
+            && let Some(hit) = self.open_tunnel_session(tunnel, (key, segment), path)
+        {
             return Ok(TunnelAction::Forward(hit));
         }
         let mtu = env.egress_interface_of(path.hop)?.plan.mtu;
@@ -155,7 +159,7 @@ impl<'a, 'o, O: Outbox> Tunnels<'a, 'o, O> {
     fn open_tunnel_session(
         &mut self,
         tunnel: Tunnel<'_>,
-        key: &FlowKey,
+        (key, first_tcp_segment): (&FlowKey, Option<SegmentKind>),
         path: TunnelPath,
     ) -> Option<SessionMatch> {
         let (env, link) = (self.env, &tunnel.link.plan);
@@ -176,7 +180,7 @@ impl<'a, 'o, O: Outbox> Tunnels<'a, 'o, O> {
             reverse_hop: hop_to_vpn_program(tunnel, key),
             service: TUNNEL_SESSION_NAME.into(),
             tenant: None,
-            first_tcp_segment: None,
+            first_tcp_segment,
             // The remote port says nothing about the protocol: a peer may well use that of DNS.
             timeouts: env.topology.plan.policy.timeouts(key.protocol, 0),
             opened_unix_ms: env.unix_ms,
@@ -305,7 +309,7 @@ impl<'a, 'o, O: Outbox> Tunnels<'a, 'o, O> {
             && let Ok(path) = path()
         {
             // ESP may flow one way only, and a configured peer has just one such flow.
-            self.open_tunnel_session(tunnel, outbound, path);
+            self.open_tunnel_session(tunnel, (outbound, None), path);
         }
     }
 }

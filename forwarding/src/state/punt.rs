@@ -37,6 +37,8 @@ pub enum PuntService {
     Membership,
     /// Multicast DNS, for the relay.
     Mdns,
+    /// UDP broadcasts, for the relay.
+    BroadcastRelay,
     /// Router solicitations.
     RouterDiscovery,
     /// The DHCP server or relay, which receives IPv4 UDP to port 67 with any addresses.
@@ -74,6 +76,7 @@ impl PuntService {
             | Self::Bfd
             | Self::Pim
             | Self::PimData
+            | Self::BroadcastRelay
             | Self::Membership
             | Self::RouterDiscovery
             | Self::DhcpClient
@@ -95,7 +98,7 @@ impl PuntService {
             Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
-            Self::Mdns | Self::Pppoe | Self::HttpChallenge => (200, 200),
+            Self::BroadcastRelay | Self::Mdns | Self::Pppoe | Self::HttpChallenge => (200, 200),
             Self::Membership => (1_000, 1_024),
             Self::DhcpServer => (1_000, 500),
             Self::DhcpClient | Self::Ipv6Client => (100, 100),

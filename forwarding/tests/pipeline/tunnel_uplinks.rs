@@ -33,7 +33,8 @@ pub(crate) fn wireguard(endpoint_ports: &[u16]) -> TunnelTransport {
     let endpoints = endpoint_ports
         .iter()
         .map(|it| Endpoint::new(REMOTE.parse().unwrap(), *it));
-    TunnelTransport::WireGuard {
+    TunnelTransport::Translated {
+        protocol: types::Protocol::UDP,
         port: PORT,
         endpoints: endpoints.collect(),
     }

@@ -3,6 +3,8 @@
 mod dnsmasq;
 mod health;
 mod link;
+mod tcp;
+mod tls;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,7 +22,8 @@ use types::{Instant, LimitHits};
 use self::dnsmasq::{Configuration, SUPERVISOR_POLICY};
 use self::health::{DnsmasqHealth, Failure};
 use self::link::DnsmasqLink;
-pub use self::link::query_source_address;
+pub use self::link::{SCREEN_PORT, query_source_address};
+pub use self::tls::TLS_RELAY_PORT;
 use crate::network::DnsNetwork;
 use crate::plan::Plan;
 use crate::resolvers::DnsServerMonitors;
@@ -149,7 +152,13 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
         let has_answer = || self.monitor.upstream_and_all_domains_answered();
         self.status.send_if_changed(DnsStatus {
             dnsmasq_error: self.health.fault.clone(),
-            resolver_error: self.monitor.fault(),
+            resolver_error: self.monitor.fault().map(|fault| {
+                let cause = self
+                    .instance
+                    .as_ref()
+                    .and_then(|it| it.link.tls_error.cloned());
+                format!("{fault}{}", cause.map_or_default(|it| format!(" ({it})")))
+            }),
             has_resolver_answered: is_usable.then(has_answer),
         });
     }
@@ -200,6 +209,9 @@ impl<N: DnsNetwork> Forwarder<N> {
             self.start(wanted, &addresses, previous_port).await;
         } else if let Err(error) = self.update_running_process(wanted, &addresses).await {
             self.kill_and_restart(Failure::Exited, format!("cannot be configured: {error}"));
+        }
+        if let Some(instance) = &mut self.instance {
+            instance.link.update_tls_relay(plan);
         }
     }
 

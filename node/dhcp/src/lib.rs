@@ -26,6 +26,7 @@ mod probe;
 mod relay;
 mod reply;
 mod resolvers;
+mod screen;
 mod server;
 mod service;
 mod status;
@@ -39,7 +40,7 @@ pub use client::{
     ClientCommand, ClientCommandError, ClientCounters, ClientNetwork, ClientPlan, ClientStatus,
     Lease, LeaseDetails, UplinkHealth,
 };
-pub use forwarder::query_source_address;
+pub use forwarder::{SCREEN_PORT, TLS_RELAY_PORT, query_source_address};
 pub use handle::{ClientLeases, Handle, Settings, start};
 pub use names::client_address;
 pub use network::{DnsNetwork, DnsmasqPacketPort, Input, Network};

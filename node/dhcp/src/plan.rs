@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use config::valid::{DhcpRelay, DhcpRole, DhcpServer, NetworkInterface, Node, Router};
 use ipnet::{IpNet, Ipv4Net};
+use session::policy::RangeSet;
 use types::{Giid, Name};
 use wire::dhcp::option;
 
@@ -27,6 +29,10 @@ pub struct Plan {
     pub resolvers: Vec<IpAddr>,
     /// For each DHCP client, the provider's gateways and servers whose addresses are also NAT addresses.
     pub nat_address_conflicts: BTreeMap<Giid, Vec<IpAddr>>,
+    /// The keys of the domains that each block list has downloaded, by the list's name.
+    pub downloaded_domains: BTreeMap<Name, Arc<RangeSet>>,
+    /// The domains that must resolve while the clock is wrong.
+    pub(crate) time_server_domains: Vec<String>,
     pub(crate) dns_zones: Zones,
     pub(crate) owned_pool_share: OwnedPoolShare,
     /// The names of static DNS records, in lower case and without a final dot. No DHCP client gets one of them.
@@ -38,7 +44,7 @@ pub struct Plan {
     pub(crate) subnets: Vec<Ipv4Net>,
     /// The interfaces with a DNS forwarder that follow the active role.
     pub(crate) dns_interfaces_that_fail_over: Vec<Giid>,
-    interface_names: BTreeMap<Giid, Name>,
+    pub(crate) interface_names: BTreeMap<Giid, Name>,
 }
 
 impl Plan {
@@ -51,6 +57,7 @@ impl Plan {
                 router.upstream_dns_servers.clone()
             },
             dns_zones: Zones::new(router),
+            time_server_domains: router.time_server_domains(),
             static_dns_names: router.dns.records.keys().cloned().collect(),
             owned_pool_share: match router.nodes.iter().find(|other| other.name != node.name) {
                 None => OwnedPoolShare::All,
@@ -138,6 +145,16 @@ impl Plan {
     pub fn dns_servers(&self) -> BTreeSet<IpAddr> {
         let of_domains = self.dns_zones.domain_servers().flat_map(|(_, it)| it);
         self.resolvers.iter().chain(of_domains).copied().collect()
+    }
+
+    /// The TCP port of `server`, if it is reached by TLS.
+    pub fn tls_port_of(&self, server: IpAddr) -> Option<u16> {
+        self.dns_zones
+            .names
+            .tls_servers
+            .iter()
+            .find(|it| it.address == server)
+            .map(|it| it.port)
     }
 
     /// Whether `name` is in a reverse zone or a DHCP domain that no other server can know.

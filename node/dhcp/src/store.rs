@@ -267,8 +267,10 @@ mod tests {
     };
 
     fn open_store(path: PathBuf, share: OwnedPoolShare) -> Store {
-        let mut plan = Plan::default();
-        plan.owned_pool_share = share;
+        let plan = Plan {
+            owned_pool_share: share,
+            ..Plan::default()
+        };
         Store::open(path, true, &plan, NOW)
     }
 

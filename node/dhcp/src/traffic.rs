@@ -15,6 +15,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use hickory_proto::op::{MessageType, ResponseCode};
+use runtime::watch;
 use types::{DropReason, FlowKey, Giid, Instant, LimitHits, PacketSender, Protocol, Resource};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame, tcp_reset};
 use wire::{Frame, IpPacket, Payload};
@@ -26,6 +27,7 @@ use self::window::DnsmasqFlowControl;
 use crate::dns_message::{DNS_PORT, Summary};
 use crate::plan::Plan;
 use crate::resolvers::{AnswerLog, SilenceTimers};
+use crate::screen::{Refusal, Screen};
 
 const DEFAULT_TTL: u8 = 64;
 /// The number of TCP SYNs that wait for a restart of dnsmasq. Further ones are dropped, and their senders repeat them.
@@ -46,6 +48,10 @@ pub struct DnsCounters {
     pub answers: u64,
     /// Answers that needed no other server.
     pub local_answers: u64,
+    /// Queries that a block list has refused.
+    pub blocked_queries: u64,
+    /// Answers from which private addresses were removed.
+    pub rebinding_answers: u64,
     /// Answers with an error other than NXDOMAIN.
     pub failed_answers: u64,
     /// TCP connections accepted from clients.
@@ -83,6 +89,7 @@ pub struct DnsTrafficFilter {
     pub(crate) host_limit_violations: LimitHits,
     pub(crate) resolver_answers: AnswerLog,
     has_replied: bool,
+    pub(crate) screen: watch::Sender<Screen>,
     counters: DnsCounters,
 }
 
@@ -100,6 +107,7 @@ impl Default for DnsTrafficFilter {
             host_limit_violations: LimitHits::default(),
             resolver_answers: AnswerLog::default(),
             has_replied: false,
+            screen: watch::Sender::default(),
             counters: DnsCounters::default(),
         }
     }
@@ -123,6 +131,7 @@ impl DnsTrafficFilter {
             .filter(|it| plan.dns_zones.must_be_answered_locally(it))
             .collect();
         self.silence_timers.apply_plan(plan);
+        self.screen.send(Screen::new(plan, hosts));
     }
 
     /// Keeps new TCP connections for the next dnsmasq process, until [`Self::resume_input`].
@@ -208,8 +217,18 @@ impl DnsTrafficFilter {
         self.counters.queries += 1;
         // dnsmasq would forward these types, and the client would wait for an uplink to learn that no record exists.
         let name = query.name_if_aaaa_or_https_query();
-        if name.is_some_and(|it| self.client_names.contains(&it)) {
-            let reply = empty_reply(query, ip, ResponseCode::NoError);
+        let is_blocked = self.screen.get().blocks(sender.interface, query);
+        if is_blocked || name.is_some_and(|it| self.client_names.contains(&it)) {
+            self.counters.blocked_queries += u64::from(is_blocked);
+            let reply = empty_reply(
+                query,
+                ip,
+                if is_blocked {
+                    ResponseCode::NXDomain
+                } else {
+                    ResponseCode::NoError
+                },
+            );
             self.generated.extend(reply.map(GeneratedFrame::ToClient));
             self.counters.answers += 1;
             self.counters.local_answers += 1;
@@ -269,10 +288,18 @@ impl DnsTrafficFilter {
         };
         match (key.protocol, key.src.port == DNS_PORT) {
             (Protocol::UDP, true) => {
-                if let Some(answer) = Summary::read(udp_data(frame, &ip), MessageType::Response) {
-                    self.record_answer(&answer, &key, now);
-                }
-                true
+                let data = udp_data(frame, &ip);
+                let answer = Summary::read(data, MessageType::Response);
+                let interface = answer.and_then(|it| self.record_answer(&it, &key, now));
+                let Some((refusal, data)) = self.screen.get().replace_answer(interface, data)
+                else {
+                    return true;
+                };
+                self.counters.blocked_queries += u64::from(refusal == Refusal::Blocked);
+                self.counters.rebinding_answers += u64::from(refusal == Refusal::PrivateAddress);
+                self.generated
+                    .extend(datagram(&ip, key, &data).map(GeneratedFrame::ToClient));
+                false
             }
             (Protocol::UDP, false) => Summary::read(udp_data(frame, &ip), MessageType::Query)
                 .is_none_or(|query| self.may_forward(&query, &ip, now)),
@@ -284,15 +311,21 @@ impl DnsTrafficFilter {
         }
     }
 
-    fn record_answer(&mut self, answer: &Summary, key: &FlowKey, now: Instant) {
+    /// Returns the interface of the query that `answer` belongs to.
+    fn record_answer(&mut self, answer: &Summary, key: &FlowKey, now: Instant) -> Option<Giid> {
         self.has_replied = true;
         self.counters.answers += 1;
         self.counters.failed_answers += u64::from(answer.has_error_rcode());
-        if let Some((position, is_forwarded)) = self.queries.remove_answered_query(answer, key.dst)
-        {
-            self.window.record_read_by_dnsmasq(position, now);
-            self.counters.local_answers += u64::from(!is_forwarded && !answer.has_error_rcode());
-        }
+        let (position, is_forwarded, interface) =
+            self.queries.remove_answered_query(answer, key.dst)?;
+        self.window.record_read_by_dnsmasq(position, now);
+        self.counters.local_answers += u64::from(!is_forwarded && !answer.has_error_rcode());
+        Some(interface)
+    }
+
+    /// The interface of the client's TCP connection `key`.
+    pub(crate) fn interface_of_connection(&self, key: &FlowKey) -> Option<Giid> {
+        self.accepted_tcp_connections.interface_of(key)
     }
 
     fn may_forward(&mut self, query: &Summary, ip: &IpPacket, now: Instant) -> bool {
@@ -389,15 +422,20 @@ fn udp_data<'a>(frame: &'a [u8], ip: &IpPacket) -> &'a [u8] {
 
 /// Builds the frame that answers `query`, which arrived in `ip`, with `code` and no records.
 fn empty_reply(query: &Summary, ip: &IpPacket, code: ResponseCode) -> Option<Vec<u8>> {
-    let (data, mut frame) = (query.empty_response(code)?, Vec::new());
+    datagram(ip, ip.flow_key()?.reversed(), &query.empty_response(code)?)
+}
+
+/// Builds a frame of the flow `key`, with the MAC addresses of an answer to `ip`.
+fn datagram(ip: &IpPacket, key: FlowKey, data: &[u8]) -> Option<Vec<u8>> {
+    let mut frame = Vec::new();
     let parts = FrameParts {
         dst_mac: ip.src_mac,
         src_mac: ip.dst_mac,
-        key: ip.flow_key()?.reversed(),
+        key,
         tos: 0,
         ttl: DEFAULT_TTL,
         tcp_header: NO_TCP_HEADER,
-        data: &data,
+        data,
     };
     rebuild_frame(&mut frame, &parts).map(|()| frame)
 }

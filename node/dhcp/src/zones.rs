@@ -22,7 +22,7 @@ const PREFIXES_WITHOUT_PUBLIC_RDNS: [&str; 10] = [
 ];
 
 /// The domains that do not exist on the Internet (RFC 8375, and RFC 6762 with its appendix G), and `localdomain`.
-const PRIVATE_DOMAINS: [&str; 9] = [
+pub(crate) const PRIVATE_DOMAINS: [&str; 9] = [
     "corp",
     "home",
     "home.arpa",
@@ -42,7 +42,7 @@ pub(crate) struct Zones {
     pub(crate) implied_local_domains: BTreeSet<String>,
     /// Whether an upstream resolver is inside the site. Such a resolver, for example a directory server, knows more
     /// about local names than the forwarder does.
-    has_site_resolver: bool,
+    pub(crate) has_site_resolver: bool,
 }
 
 impl Zones {

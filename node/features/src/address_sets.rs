@@ -1,4 +1,4 @@
-//! Fills address-sets from host names and URLs.
+//! Fills address-sets from host names and URLs, and downloads the DNS block lists.
 //!
 //! ```text
 //! fetcher (active node) ──► SetActor ──► merge ──► reconciler ──► data plane
@@ -60,9 +60,12 @@ pub struct AddressSets {
 
 impl AddressSets {
     /// Loads the stored addresses of each address-set in the configuration `valid` from `data_directory`.
-    pub fn load(data_directory: &Path, valid: &Valid) -> Self {
+    pub fn load(data_directory: &Path, valid: &Valid, router: &str) -> Self {
         let directory = data_directory.join(files::ADDRESS_SETS_DIRECTORY);
-        let mut state = AddressSetState::default();
+        let mut state = AddressSetState {
+            router: router.to_owned(),
+            ..AddressSetState::default()
+        };
         state.configure(valid);
         let stored = files::stored_lists(&directory);
         state.copies =

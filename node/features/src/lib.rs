@@ -17,6 +17,7 @@
 pub mod acme;
 pub mod address_sets;
 pub mod backups;
+pub mod broadcast_relay;
 pub mod dhcp;
 pub mod directories;
 pub mod dynamic_dns;
@@ -48,6 +49,8 @@ pub struct Inputs {
     /// Loaded before the data plane starts, like `tunnel_networks`, so that its policy is complete from the first packet.
     pub address_sets: address_sets::AddressSets,
     pub tunnel_networks: routing::StoredTunnelNetworks,
+    /// The tunnels that carry nothing. Routing starts before the tunnels, which need it to reach RADIUS servers.
+    pub down_tunnels: watch::Sender<std::collections::BTreeSet<types::Giid>>,
     /// Signals each change of a Linux device.
     pub links: watch::Receiver<()>,
     pub exporter: telemetry::Exporter,
@@ -60,8 +63,7 @@ pub struct Inputs {
 registry::features! {
     |setup, inputs| $
     sessions: sessions::Sessions = start(inputs.data_plane_events, inputs.first_forward_times);
-    tunnels: tunnels::Tunnels = start() answers [ShowTunnelsRequest];
-    routing: routing::Routing = start(inputs.tunnel_networks, inputs.links.clone(), tunnels.watch_down_tunnels()) answers [
+    routing: routing::Routing = start(inputs.tunnel_networks, inputs.links.clone(), inputs.down_tunnels.subscribe()) answers [
         ShowRoutingRequest, ShowFibRequest, ShowRibRequest, ShowServicePathsRequest, RestartRoutingRequest, ClearBgpRequest,
         ClearTunnelRoutesRequest
     ];
@@ -74,6 +76,7 @@ registry::features! {
     ];
     local_services: local_services::LocalServices = start(routing.watch(), uplinks.watch_prefix_lifetimes());
     outbound: outbound::Outbound = start(dhcp.clone(), inputs.links);
+    tunnels: tunnels::Tunnels = start(outbound.clone(), inputs.down_tunnels) answers [ShowTunnelsRequest];
     address_sets: address_sets::AddressSets = start(
         inputs.address_sets, outbound.link.clone(), dhcp.service().watch_dhcp_learned_resolvers()
     );
@@ -88,6 +91,7 @@ registry::features! {
     node_files: node_files::NodeFiles = start();
     directories: directories::Directories = start(outbound.clone());
     multicast: multicast::Multicast = start(routing.watch()) answers [ShowMulticastRequest];
+    broadcast_relay: broadcast_relay::BroadcastRelays = start();
     peering: peering::Peering = start() answers [ShowPeersRequest];
     session_records: session_records::SessionRecords = start(inputs.exporter);
     logouts: logouts::SharedLogouts = start();

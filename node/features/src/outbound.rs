@@ -45,6 +45,7 @@ type LinkState = Option<Result<(), String>>;
 #[derive(Clone)]
 pub struct Link {
     node: NodeId,
+    context: NodeContext,
     state: watch::Sender<LinkState>,
     /// The local port that stands for TCP port 80 of the router's addresses.
     challenge_port: watch::Sender<Option<u16>>,
@@ -124,7 +125,7 @@ enum NameSource {
     /// The router; there are no addresses if the name does not exist.
     Local(Vec<IpAddr>),
     /// Other servers, which are asked for this name after following an alias.
-    Servers(Resolver, String),
+    Servers(Box<Resolver>, String),
 }
 
 #[derive(Clone)]
@@ -161,6 +162,7 @@ impl Outbound {
         let node = setup.node.clone();
         let link = Link {
             node: node.identity.id,
+            context: node.clone(),
             state: watch::Sender::default(),
             challenge_port: watch::Sender::default(),
         };
@@ -233,7 +235,7 @@ impl Outbound {
         };
         let link = self.link.clone();
         Ok(NameSource::Servers(
-            Resolver { link, servers },
+            Box::new(Resolver { link, servers }),
             name.clone(),
         ))
     }

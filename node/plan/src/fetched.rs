@@ -21,6 +21,20 @@ pub fn list_key(set: &str) -> Name {
     format!("list {set}").into()
 }
 
+/// The key of the domains that the DNS block list `name` has downloaded.
+pub fn block_list_key(name: &str) -> Name {
+    format!("block-list {name}").into()
+}
+
+/// Whether both maps have the same copies under the same keys.
+pub fn are_same(one: &FetchedAddresses, other: &FetchedAddresses) -> bool {
+    one.keys().eq(other.keys())
+        && one
+            .values()
+            .zip(other.values())
+            .all(|(a, b)| Arc::ptr_eq(a, b))
+}
+
 /// The key of the addresses of the DNS name `name`.
 pub fn host_name_key(name: &str) -> Name {
     tunnel_hosts::set_name(name)

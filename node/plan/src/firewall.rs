@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::schema::firewall::MAX_SET_NESTING_DEPTH;
@@ -47,6 +47,8 @@ pub(crate) struct RuleInputs {
     host_placeholders: BTreeMap<Name, Arc<RangeSet>>,
     /// The router's resolvers while a list is missing, and otherwise none.
     resolvers: RangeSet,
+    /// The numbers of the rules that are outside their schedule.
+    inactive_rules: BTreeSet<u32>,
 }
 
 impl RuleInputs {
@@ -71,6 +73,7 @@ impl RuleInputs {
                 .filter_map(|it| Some((it.name.clone(), Arc::clone(fetched.get(&it.name)?))))
                 .collect(),
             resolvers: RangeSet::of_prefixes(resolvers.copied().map(IpNet::from)),
+            inactive_rules: super::schedules::inactive_rules(fetched).collect(),
         }
     }
 }
@@ -202,6 +205,9 @@ impl<'a> FirewallCompiler<'a> {
             });
         let definition = format!("{:?}", (&from.conditions, &from.service));
         let mut conditions = self.flow_match(&from.conditions);
+        if self.inputs.inactive_rules.contains(&from.number) {
+            conditions.ingress = FieldCondition::matching_values_in(RangeSet::default());
+        }
         let admits = action == to::Action::Allow && limit.is_none();
         // Only a rule that admits flows is narrowed: a denial or a limit covers both families.
         if admits {
@@ -216,6 +222,11 @@ impl<'a> FirewallCompiler<'a> {
         to::FirewallRule {
             named: self.named_destinations(&from.conditions),
             service: from.service.clone(),
+            is_for_router: from
+                .conditions
+                .sources
+                .iter()
+                .any(|it| it.value == AddressMatch::Router && !it.is_negated),
             logs_matches: from.log,
             marking: from.marking,
             new_session_rate_limit: limit.map(Arc::new),

@@ -148,6 +148,7 @@ fn compile_network(
         }
     }
     let mut interfaces = interfaces_with_link_local(router, node, grouping);
+    super::mdns::join_relayed_groups(router, &mut interfaces);
     let site_networks = super::site_networks::Site::new(committed, router).compile(&mut interfaces);
     let mut plan = Plan {
         node: process.node,
@@ -338,7 +339,12 @@ fn interface_addresses(
     let configured = network.addresses.iter().map(|address| address.interface);
     let mut addresses: Vec<_> = configured.collect();
     let lease = network.ipv6_lease.as_ref();
-    addresses.extend(lease.map(|it| link_local_address(it.link_local)));
+    addresses.extend(
+        lease
+            .map(|it| it.link_local)
+            .or(network.link_local_address)
+            .map(link_local_address),
+    );
     // Without a prefix, the LAN still needs its link-local address to withdraw the old one.
     let has_v6 = network.expects_delegated_address() || addresses.iter().any(|it| it.ip.is_ipv6());
     let has_link_local = addresses.iter().any(|it| is_link_local(it.ip));

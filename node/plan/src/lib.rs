@@ -38,6 +38,7 @@ pub mod policy;
 pub mod redundancy;
 pub mod router_advertisements;
 pub mod routes;
+pub mod schedules;
 pub mod service_routes;
 mod shaping;
 mod shared_networks;

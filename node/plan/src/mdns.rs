@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use config::valid::{NetworkInterface, Node};
+use config::valid::{NetworkInterface, Node, Router};
 use forwarding::InterfacePlan;
 use forwarding::model::plan::Topology;
 use multicast::{Family, Link, MdnsLink};
@@ -42,6 +42,24 @@ pub(super) fn join_mdns_multicast_groups(node: &Node, interfaces: &mut [Interfac
         .filter(|it| relaying.contains(&it.giid))
     {
         interface.extra_multicast_macs.extend(macs);
+    }
+}
+
+/// Makes the interfaces of each broadcast relay of `router` receive its multicast groups.
+pub(super) fn join_relayed_groups(router: &Router, interfaces: &mut [InterfacePlan]) {
+    for relay in &router.broadcast_relays {
+        for interface in interfaces
+            .iter_mut()
+            .filter(|it| relay.interfaces.contains(&it.name))
+        {
+            interface.extra_multicast_macs.extend(
+                relay
+                    .groups
+                    .iter()
+                    .copied()
+                    .map(types::MacAddr::multicast_v4),
+            );
+        }
     }
 }
 

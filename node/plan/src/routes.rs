@@ -44,7 +44,7 @@ impl ConfiguredRouting {
             .clone()
             .filter(|it| recursive_or_tracked_route(it, node).is_none());
         let plain_static_routes: Vec<_> = fixed
-            .filter_map(|it| static_route(it, &node.name))
+            .flat_map(|it| static_routes(it, &node.name))
             .chain(super::tunnel_routes::remote_network_routes(router))
             .collect();
         let dependent = statics
@@ -156,22 +156,30 @@ fn recursive_or_tracked_route(route: &StaticRoute, node: &Node) -> Option<Tracke
     })
 }
 
-/// Compiles a static route for `node`. `None` if it is recursive, or on-link only through interfaces of the other node.
-fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute> {
-    let target = match &from.target {
-        StaticRouteTarget::Gateway { gateway, via } => routing::StaticTarget::Gateway {
-            gateway: *gateway,
-            via: interface_on_node(via, node),
-        },
-        StaticRouteTarget::Recursive(_) => return None,
-        StaticRouteTarget::OnLink(via) => {
-            routing::StaticTarget::OnLink(interface_on_node(via, node)?)
+/// Compiles a static route into one for each of its targets on `node`. A recursive one has none.
+fn static_routes(
+    from: &StaticRoute,
+    node: &Name,
+) -> impl Iterator<Item = routing::StaticRoute> + use<> {
+    let targets = match &from.target {
+        StaticRouteTarget::Gateway { gateway, via } => {
+            vec![routing::StaticTarget::Gateway {
+                gateway: *gateway,
+                via: interface_on_node(via, node),
+            }]
         }
-        StaticRouteTarget::Blackhole => routing::StaticTarget::Blackhole,
+        StaticRouteTarget::Recursive(_) => Vec::new(),
+        StaticRouteTarget::OnLink(via) => via
+            .iter()
+            .filter(|it| it.node == *node)
+            .map(|it| routing::StaticTarget::OnLink(it.giid))
+            .collect(),
+        StaticRouteTarget::Blackhole => vec![routing::StaticTarget::Blackhole],
     };
-    Some(routing::StaticRoute {
-        prefix: from.prefix,
-        distance: from.distance,
+    let (prefix, distance) = (from.prefix, from.distance);
+    targets.into_iter().map(move |target| routing::StaticRoute {
+        prefix,
+        distance,
         target,
     })
 }

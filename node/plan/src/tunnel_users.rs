@@ -1,11 +1,11 @@
-//! Compiles the `allowed-network` and `allowed-uplink` of WireGuard peers into firewall rules.
+//! Compiles the `allowed-network` and `allowed-uplink` of WireGuard peers and VPN users into firewall rules.
 //!
 //! Rules before the configured ones drop everything else, so no `allow` rule lifts the restriction. Rules after them
 //! allow what the peer names, so a `drop` rule still applies.
 
 use std::sync::Arc;
 
-use config::valid::{Router, Tunnel, WireGuardPeer};
+use config::valid::{RemoteEnd, Router, Tunnel};
 use ipnet::IpNet;
 use session::policy::{
     Action, FieldCondition, FirewallRule, FlowMatch, RangeSet, interface_key,
@@ -18,12 +18,12 @@ const BEFORE_ALL_RULES: u32 = 0;
 const AFTER_ALL_RULES: u32 = 1_000_000;
 const DNS_PORT: u16 = 53;
 
-/// Each enabled WireGuard peer of `router` that is confined, with its tunnel.
-pub fn confined_peers(router: &Router) -> impl Iterator<Item = (&Tunnel, &WireGuardPeer)> {
+/// Each enabled peer or user of `router` that is confined, with its tunnel.
+pub fn confined_peers(router: &Router) -> impl Iterator<Item = (&Tunnel, RemoteEnd<'_>)> {
     router.tunnels.iter().flat_map(|tunnel| {
-        let peers = tunnel.wireguard().into_iter().flat_map(|it| &it.peers);
-        peers
-            .filter(|it| it.is_confined())
+        tunnel
+            .remote_ends()
+            .filter(RemoteEnd::is_confined)
             .map(move |it| (tunnel, it))
     })
 }
@@ -33,13 +33,13 @@ pub(super) fn around(
     router: &Router,
     configured: impl Iterator<Item = FirewallRule>,
 ) -> Vec<FirewallRule> {
-    let derived = confined_peers(router).flat_map(|(tunnel, peer)| rules_of(router, tunnel, peer));
+    let derived = confined_peers(router).flat_map(|(tunnel, peer)| rules_of(router, tunnel, &peer));
     let (mut rules, last): (Vec<_>, Vec<_>) = derived.partition(|it| it.number == BEFORE_ALL_RULES);
     rules.extend(configured.chain(last));
     rules
 }
 
-fn rules_of(router: &Router, tunnel: &Tunnel, peer: &WireGuardPeer) -> Vec<FirewallRule> {
+fn rules_of(router: &Router, tunnel: &Tunnel, peer: &RemoteEnd<'_>) -> Vec<FirewallRule> {
     let networks = RangeSet::of_prefixes(peer.allowed_networks.iter().copied());
     let uplinks = router
         .all_interfaces()
@@ -107,21 +107,23 @@ fn interface_set(interfaces: impl Iterator<Item = Giid>) -> RangeSet {
     keys.map(|it| (it, it)).collect()
 }
 
-/// The addresses from which WireGuard accepts packets of `peer`: its own, less the longer prefixes of other peers.
-fn sources_of(tunnel: &Tunnel, peer: &WireGuardPeer) -> RangeSet {
-    let peers = tunnel.wireguard().into_iter().flat_map(|it| &it.peers);
-    let others = peers
-        .filter(|it| it.name != peer.name)
-        .flat_map(|it| &it.allowed_ips);
+/// The addresses from which the tunnel accepts packets of `peer`: its own, less the longer prefixes of other peers.
+fn sources_of(tunnel: &Tunnel, peer: &RemoteEnd<'_>) -> RangeSet {
     let of_prefix = |prefix: &IpNet| {
         let limit = if prefix.prefix_len() == prefix.max_prefix_len() {
             0
         } else {
             usize::MAX
         };
-        let longer = others.clone().take(limit).filter(|it| prefix.contains(*it));
-        RangeSet::of_prefixes([*prefix]).difference(&RangeSet::of_prefixes(longer.copied()))
+        let others = tunnel
+            .remote_ends()
+            .take(limit)
+            .filter(|it| it.name != peer.name);
+        let longer = others
+            .flat_map(|it| it.prefixes)
+            .filter(|it| prefix.contains(it));
+        RangeSet::of_prefixes([*prefix]).difference(&RangeSet::of_prefixes(longer))
     };
-    let parts = peer.allowed_ips.iter().map(of_prefix);
+    let parts = peer.prefixes.iter().map(of_prefix);
     parts.fold(RangeSet::default(), |all, it| all.union(&it))
 }

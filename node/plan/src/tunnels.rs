@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use config::valid::{Node, Tunnel, TunnelProtocol};
+use config::valid::{Node, Tunnel};
 use forwarding::{Encapsulation, InterfacePlan, TunnelPlan, TunnelTransport};
 use types::Endpoint;
 
@@ -39,33 +39,36 @@ pub(super) fn outer_link(
                 // Without an uplink, the tunnel's ports are closed.
                 Some(Vec::new())
             },
-            transport: transport_of(&tunnel.protocol, fetched),
+            transport: transport_of(tunnel, fetched),
         })),
         ..InterfacePlan::default()
     }
 }
 
-fn transport_of(protocol: &TunnelProtocol, fetched: &FetchedAddresses) -> TunnelTransport {
-    match protocol {
-        TunnelProtocol::WireGuard(settings) => {
-            let endpoints = settings.peers.iter().flat_map(|peer| {
-                let addresses = peer
-                    .endpoint
-                    .iter()
-                    .flat_map(|it| addresses_of(it, fetched));
-                addresses.map(|it| Endpoint::new(it, peer.endpoint_port))
-            });
-            TunnelTransport::WireGuard {
-                port: settings.listen_port,
-                endpoints: endpoints.collect(),
-            }
-        }
-        TunnelProtocol::Ipsec(settings) => TunnelTransport::Ipsec {
-            local_address: settings.local_address,
-            remote_addresses: settings
-                .remote_address
-                .as_ref()
-                .map(|it| addresses_of(it, fetched)),
-        },
+fn transport_of(tunnel: &Tunnel, fetched: &FetchedAddresses) -> TunnelTransport {
+    let Some((protocol, port)) = tunnel.listen_port() else {
+        let remote = tunnel.ipsec().and_then(|it| it.remote_address.as_ref());
+        return TunnelTransport::Ipsec {
+            local_address: tunnel.local_address(),
+            remote_addresses: remote.map(|it| addresses_of(it, fetched)),
+        };
+    };
+    let peers = tunnel.wireguard().into_iter().flat_map(|it| &it.peers);
+    let peers = peers.filter_map(|it| Some((it.endpoint.as_ref()?, it.endpoint_port)));
+    let servers = tunnel.openvpn_client().into_iter();
+    let servers = servers.flat_map(|it| {
+        it.remote_addresses
+            .iter()
+            .map(|host| (host, it.remote_port))
+    });
+    let endpoints = peers.chain(servers).flat_map(|(host, port)| {
+        addresses_of(host, fetched)
+            .into_iter()
+            .map(move |it| Endpoint::new(it, port))
+    });
+    TunnelTransport::Translated {
+        protocol,
+        port,
+        endpoints: endpoints.collect(),
     }
 }

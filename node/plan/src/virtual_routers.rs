@@ -47,7 +47,7 @@ fn virtual_router_plan(
             .min_by_key(|it| (it.pppoe.is_some(), it.vlan))
     })?;
     let is_of_family = |ip: &IpAddr| ip.is_ipv4() == (family == Family::V4);
-    let (mut v4, mut v6) = (Vec::new(), Vec::from_iter(client_link_local(interface)));
+    let (mut v4, mut v6) = (Vec::new(), Vec::from_iter(chosen_link_local(interface)));
     for address in ethernet_addresses(interface) {
         match address.interface.ip {
             IpAddr::V4(ip) => v4.push(ip),
@@ -127,10 +127,16 @@ fn ethernet_addresses(interface: &NetworkInterface) -> &[Address] {
     }
 }
 
-/// The address that an Ethernet provider resolves as the next hop of the delegated prefix.
-fn client_link_local(interface: &NetworkInterface) -> Option<Ipv6Addr> {
-    let lease = interface.ipv6_lease.as_ref()?;
-    interface.pppoe.is_none().then_some(lease.link_local)
+/// The configured link-local address, or the one that an Ethernet provider resolves as the next hop of the delegated
+/// prefix.
+fn chosen_link_local(interface: &NetworkInterface) -> Option<Ipv6Addr> {
+    let lease = interface
+        .ipv6_lease
+        .as_ref()
+        .filter(|_| interface.pppoe.is_none());
+    lease
+        .map(|it| it.link_local)
+        .or(interface.link_local_address)
 }
 
 fn pppoe_sessions(device: &DeviceInterface) -> Vec<(VlanId, wire::pppoe::Session)> {
@@ -164,7 +170,7 @@ fn announced_addresses(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> 
     let addresses = ethernet_addresses(interface).iter();
     let mut all: Vec<_> = addresses.map(|it| it.interface.ip).collect();
     let has_v6 = interface.expects_delegated_address() || all.iter().any(IpAddr::is_ipv6);
-    if let Some(link_local) = client_link_local(interface) {
+    if let Some(link_local) = chosen_link_local(interface) {
         all.insert(0, link_local.into());
     } else if has_v6 && !all.iter().copied().any(super::is_link_local) {
         all.insert(0, vrrp::virtual_link_local(vrrp.vrid).into());

@@ -372,7 +372,7 @@ fn may_import(policy: Option<&[PolicyStatement]>, default: IpNet) -> bool {
     policy.is_none_or(|statements| {
         let deciding = statements.iter().filter(|it| {
             let (prefixes, is_allowed) = (
-                &it.prefixes_with_max_len,
+                &it.prefixes_with_lengths,
                 it.permission == Permission::Allow,
             );
             (prefixes.is_empty() || prefixes.iter().any(|(prefix, _)| *prefix == default))

@@ -32,8 +32,11 @@ impl LeasePlaceholders {
         let Some(router) = valid.router(router) else {
             return;
         };
-        for uplink in router.all_interfaces().filter(|it| it.is_leased_uplink()) {
-            self.add_uplink(uplink);
+        for uplink in router
+            .all_interfaces()
+            .filter(|it| it.is_leased_uplink() || router.is_openvpn_client(it.giid))
+        {
+            self.add_uplink(uplink, router.is_openvpn_client(uplink.giid));
         }
         let hosts = referenced_hosts(valid, router);
         for lan in router.all_interfaces() {
@@ -43,11 +46,11 @@ impl LeasePlaceholders {
         }
     }
 
-    fn add_uplink(&mut self, uplink: &NetworkInterface) {
+    fn add_uplink(&mut self, uplink: &NetworkInterface, is_tunnel: bool) {
         let name = &uplink.name;
         let next = u16::try_from(self.uplink_numbers.len()).unwrap_or_default();
         let number = *self.uplink_numbers.entry(name.clone()).or_insert(next);
-        if uplink.leases_ipv4() {
+        if uplink.leases_ipv4() || is_tunnel {
             let address = IpNet::V4(ipv4_lease(number).address);
             self.descriptions.extend([
                 (
@@ -113,6 +116,10 @@ impl LeasePlaceholders {
                     .insert(uplink.giid, pppoe_session(number, uplink.mtu));
             } else if uplink.leases_ipv4() {
                 leases.dhcp.insert(uplink.giid, ipv4_lease(number));
+            } else if router.is_openvpn_client(uplink.giid) {
+                leases
+                    .tunnel_addresses
+                    .insert(uplink.giid, vec![ipv4_lease(number).address.addr().into()]);
             }
             if let Some(client) = &uplink.ipv6_client {
                 leases

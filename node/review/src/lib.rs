@@ -14,6 +14,7 @@ pub mod matrix;
 mod messages;
 pub mod overruled;
 mod peering;
+mod schedules;
 mod sites;
 mod tunnels;
 
@@ -22,7 +23,7 @@ use config::{Problem, Valid};
 pub use egress::lease_conflicts;
 use plan::firewall::FirewallCompiler;
 use session::policy::transport_key;
-use sites::AddressPlaceholders;
+use sites::{AddressPlaceholders, ScheduleExtreme};
 use types::Protocol;
 
 use crate::analysis::{
@@ -90,6 +91,12 @@ pub fn review_config(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
             }
         }
     }
+    if let Some(old) = old {
+        review.access_changes.extend(schedules::changed_rules(
+            &old.authority().firewall,
+            &new.authority().firewall,
+        ));
+    }
     if review.access_changes.len() > MAX_LISTED_ITEMS {
         review.access_changes.truncate(MAX_LISTED_ITEMS);
         let note = "Further changes of access are not listed.";
@@ -134,6 +141,11 @@ impl NodeConfigReviewer<'_> {
         let (mut analysis, mut review) = (PolicyAnalyzer::new(&sites), ConfigReview::default());
         let reach = analysis.analyze(&site);
         review.problems = self.check_assertions(&mut analysis, &reach, &formatter);
+        let firewall = &self.valid.authority().firewall;
+        if !firewall.assertions.is_empty() && firewall.rules.iter().any(|it| it.schedule.is_some())
+        {
+            self.check_assertions_off_schedule(&mut review);
+        }
         // Access matters more than the warnings, so it gets the remaining work first.
         if let Some(old_site) = &old_site {
             let before = analysis.analyze(old_site);
@@ -154,9 +166,10 @@ impl NodeConfigReviewer<'_> {
         }
         let findings = analysis.findings(&reach);
         if !analysis.is_work_limit_reached() {
-            let certain = findings
-                .iter()
-                .filter(|it| self.holds_for_all_nodes_and_sets(it, &site));
+            let certain = findings.iter().filter(|it| {
+                self.holds_for_all_nodes_and_sets(it, &site)
+                    && !schedules::depends_on_time(it, firewall)
+            });
             let warnings = certain.map(|it| messages::finding_problem(it, &self.router.name));
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         }
@@ -164,6 +177,24 @@ impl NodeConfigReviewer<'_> {
             review.problems.push(messages::policy_too_large_problem());
         }
         review
+    }
+
+    /// Checks the assertions at the times when the schedules allow least.
+    fn check_assertions_off_schedule(&self, review: &mut ConfigReview) {
+        let placeholders = self.placeholders;
+        let site = placeholders.analysis_input_at(
+            ScheduleExtreme::LeastAllowed,
+            self.valid,
+            self.router,
+            self.node,
+        );
+        let mut analysis = PolicyAnalyzer::new(&[&site]);
+        let reach = analysis.analyze(&site);
+        for problem in
+            self.check_assertions(&mut analysis, &reach, &placeholders.formatter(&[&site]))
+        {
+            push_if_absent(&mut review.problems, problem);
+        }
     }
 
     fn check_assertions(

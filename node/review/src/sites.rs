@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use config::Valid;
-use config::valid::{AddressSet, Node, Router};
+use config::valid::{AddressSet, Node, Router, RuleAction};
 use forwarding::model::plan::Topology;
 use forwarding::{NextHopLiveness, Routing};
 use ipnet::IpNet;
@@ -35,6 +35,15 @@ const DNS_PORT: u16 = 53;
 /// Identifies a fetched address-set by its name, URL and host names, so that a change of source counts as a change of
 /// access.
 type AddressSetIdentity = (Name, Option<String>, Vec<String>);
+
+/// Which of the scheduled rules an analysis takes for active. The policy at any time lies between the two.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum ScheduleExtreme {
+    /// Only those that allow.
+    MostAllowed,
+    /// Only those that refuse.
+    LeastAllowed,
+}
 
 /// Placeholder addresses for the policy analysis: one per IP family for each fetched address-set, and a lease for each
 /// uplink.
@@ -114,13 +123,27 @@ impl AddressPlaceholders {
         router: &Router,
         node: &Node,
     ) -> AnalysisInput {
+        self.analysis_input_at(ScheduleExtreme::MostAllowed, valid, router, node)
+    }
+
+    pub(super) fn analysis_input_at(
+        &self,
+        extreme: ScheduleExtreme,
+        valid: &Valid,
+        router: &Router,
+        node: &Node,
+    ) -> AnalysisInput {
+        let mut fetched = self.for_fetched_address_sets(valid);
+        plan::schedules::mark_inactive_rules(&mut fetched, &valid.authority().firewall, |rule| {
+            (rule.action == RuleAction::Allow) == (extreme == ScheduleExtreme::LeastAllowed)
+        });
         let inputs = PlanInputs {
             process: DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
             grouping: &GroupAssignment::of(router, node),
             committed: valid,
             router,
             node,
-            fetched: &self.for_fetched_address_sets(valid),
+            fetched: &fetched,
         };
         let (plan, _) = inputs.compile();
         let intent = ConfiguredRouting::of(router, node);

@@ -112,6 +112,11 @@ pub(crate) fn compile_forwarding_state(
     let (committed, fetched) = (config.committed(), (*running.fetched_addresses).clone());
     let fetched =
         plan::fetched::with_new_sources_empty(fetched, committed, running.valid.committed());
+    let fetched = plan::schedules::at_time(
+        &fetched,
+        &committed.authority().firewall,
+        ctx.clock.unix_millis(),
+    );
     let process = DataPlaneProcessSettings {
         node: ctx.identity.id,
         ..DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS

@@ -20,7 +20,8 @@ use super::configure::commit::{commit_config, newest_revision};
 use super::configure::preview::parse_candidate;
 use super::configure::proposal::parsed_revision;
 use super::configure::queue::{OBJECT_COMMITS, QUICK_QUERIES, Turn};
-use crate::status::{NodeView, Query};
+use crate::status::NodeView;
+use types::access::Capability;
 
 /// How often a change is computed again, after commits of the other node have overtaken it.
 const MAX_ATTEMPTS: usize = 5;
@@ -33,6 +34,7 @@ struct Order {
     name: String,
     fields: BTreeMap<String, String>,
     may_compare_passwords: bool,
+    may_reveal_keys: bool,
 }
 
 /// The edits for an [`Order`], and the configuration that they are for.
@@ -56,7 +58,17 @@ impl Order {
             name,
             fields,
             may_compare_passwords: false,
+            may_reveal_keys: false,
         })
+    }
+
+    /// Lets the order make a profile with a committed key, if the caller could also replace that key.
+    fn for_caller(self, call: &CallContext) -> Self {
+        Self {
+            may_reveal_keys: call.caller.has_capability(Capability::ConfigWrite)
+                && call.caller.resources.is_none(),
+            ..self
+        }
     }
 
     /// Computes the edits for the candidate `text`, or else for the `base` revision.
@@ -69,6 +81,7 @@ impl Order {
     ) -> Result<Prepared, ApiError> {
         let (ctx, mut facts) = (ctx.clone(), facts::gather(ctx).await);
         facts.may_compare_passwords = self.may_compare_passwords;
+        facts.may_reveal_keys = self.may_reveal_keys;
         let work = move || {
             let state = ctx.cluster.control.state();
             let base = base.map_or(state.revision(), Revision);
@@ -124,6 +137,7 @@ impl Order {
             options.comment = subject;
         }
         self.may_compare_passwords = call.caller.resources.is_none();
+        self = self.for_caller(call);
         let turn = OBJECT_COMMITS.take_turn().await;
         for _ in 0..MAX_ATTEMPTS {
             let Prepared {
@@ -131,7 +145,8 @@ impl Order {
                 base,
                 mut committed,
             } = self.clone().prepare(&ctx.view, &turn, None, None).await?;
-            let mut reply = ObjectChangeReply {
+            let reply = ObjectChangeReply {
+                secret: outcome.secret.filter(|_| !options.dry_run).map(secret_row),
                 revision: base.0,
                 notes: outcome.notes,
                 ..ObjectChangeReply::default()
@@ -160,7 +175,6 @@ impl Order {
             )
             .await?;
             if done.outcome != "stale" {
-                reply.secret = outcome.secret.filter(|_| !options.dry_run).map(secret_row);
                 return Ok(ObjectChangeReply {
                     changed: done.changed,
                     revision: done.revision,
@@ -179,6 +193,7 @@ fn secret_row(secret: objects::Secret) -> ObjectSecret {
     ObjectSecret {
         text: secret.text,
         qr_rows: secret.qr_rows,
+        extension: secret.extension.to_owned(),
     }
 }
 
@@ -231,17 +246,27 @@ impl Handler<DeleteObjectRequest> for Api {
     }
 }
 
-impl Query for PrepareObjectRequest {
-    async fn answer(self, ctx: &NodeView) -> Result<PrepareObjectReply, ApiError> {
-        let action = match self.action.as_str() {
+impl Handler<PrepareObjectRequest> for Api {
+    async fn handle(
+        &self,
+        request: PrepareObjectRequest,
+        call: &CallContext,
+    ) -> Result<PrepareObjectReply, ApiError> {
+        let action = match request.action.as_str() {
             "add" => Action::Add,
             "edit" => Action::Edit,
             "delete" => Action::Delete,
             _ => return Err(ApiError::invalid("action must be add, edit or delete")),
         };
-        let order = Order::new(&self.kind, action, self.name, self.fields)?;
+        let order = Order::new(&request.kind, action, request.name, request.fields)?;
         let Prepared { outcome, base, .. } = order
-            .prepare(ctx, &QUICK_QUERIES.take_turn().await, self.base, self.text)
+            .for_caller(call)
+            .prepare(
+                &self.view,
+                &QUICK_QUERIES.take_turn().await,
+                request.base,
+                request.text,
+            )
             .await?;
         Ok(PrepareObjectReply {
             base: base.0,
@@ -258,22 +283,35 @@ impl Query for PrepareObjectRequest {
     }
 }
 
-impl Query for PrepareTunnelUserRequest {
-    async fn answer(self, ctx: &NodeView) -> Result<PrepareTunnelUserReply, ApiError> {
+impl Handler<PrepareTunnelUserRequest> for Api {
+    async fn handle(
+        &self,
+        request: PrepareTunnelUserRequest,
+        call: &CallContext,
+    ) -> Result<PrepareTunnelUserReply, ApiError> {
         let fields = [
-            ("tunnel", self.tunnel),
-            ("public-address", self.public_address),
-            ("networks", Some(self.networks.join(","))),
-            ("all-traffic", Some(self.all_traffic.to_string())),
-            ("subnet", self.subnet),
+            ("tunnel", request.tunnel),
+            ("public-address", request.public_address),
+            ("networks", Some(request.networks.join(","))),
+            ("all-traffic", Some(request.all_traffic.to_string())),
+            ("subnet", request.subnet),
+            ("protocol", request.protocol),
+            ("profile", request.profile),
+            ("expires", request.expires),
         ];
         let fields = fields
             .into_iter()
             .filter_map(|(name, value)| Some((name.to_owned(), value?)))
             .collect();
-        let order = Order::new("vpn-user", Action::Add, self.name, fields)?;
+        let order = Order::new("vpn-user", Action::Add, request.name, fields)?;
         let Prepared { outcome, base, .. } = order
-            .prepare(ctx, &QUICK_QUERIES.take_turn().await, self.base, self.text)
+            .for_caller(call)
+            .prepare(
+                &self.view,
+                &QUICK_QUERIES.take_turn().await,
+                request.base,
+                request.text,
+            )
             .await?;
         let (user, file) = (outcome.object, outcome.secret.map_or_default(secret_row));
         Ok(PrepareTunnelUserReply {

@@ -2,7 +2,7 @@
 //!
 //! [`features::sessions`] does the same for the state group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use raft_state::port_block::{PREASSIGNED_BLOCKS, preassigned_blocks, ungranted_b
 use raft_state::{ClusterGeneration, ControlState};
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, Shutdown, watch};
-use types::{Instant, NodeId, Revision};
+use types::{Giid, Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
 use super::deadline::ConfirmationDeadline;
@@ -33,6 +33,9 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Delay before retrying a configuration that failed to apply, since a missing device may still appear.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Schedules are sampled, because the wall clock can jump.
+const SCHEDULE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct ApplyFailure {
     revision: Revision,
@@ -53,6 +56,7 @@ pub(crate) struct Reconciler {
     pub(crate) dhcp_leases: watch::Receiver<dhcp::ClientLeases>,
     pub(crate) uplinks: Uplinks,
     pub(crate) uplink_leases: watch::Receiver<UplinkLeases>,
+    pub(crate) tunnel_addresses: watch::Receiver<BTreeMap<Giid, Vec<IpAddr>>>,
     pub(crate) fetched_addresses: watch::Receiver<FetchedAddresses>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
@@ -89,6 +93,7 @@ impl Actor for Reconciler {
             }
             Ok(()) = self.dhcp_leases.changed() => Some(ReconcilerEvent::Changed),
             Ok(()) = self.uplink_leases.changed() => Some(ReconcilerEvent::Changed),
+            Ok(()) = self.tunnel_addresses.changed() => Some(ReconcilerEvent::Changed),
             Ok(()) = self.fetched_addresses.changed() => Some(ReconcilerEvent::Changed),
             else => std::future::pending().await,
         }
@@ -136,6 +141,15 @@ impl Actor for Reconciler {
             self.leases_or_address_sets_changed()
                 .then_some(now + RETRY_INTERVAL),
             ends_at.filter(|_| !is_overdue),
+            (!self
+                .running
+                .get()
+                .valid
+                .authority()
+                .firewall
+                .schedules
+                .is_empty())
+            .then(|| self.clock.next_tick(SCHEDULE_CHECK_INTERVAL)),
         ];
         self.progress.wake_at = deadlines.into_iter().flatten().min();
     }
@@ -245,18 +259,30 @@ impl Reconciler {
     fn current_leases(&self) -> UplinkLeases {
         UplinkLeases {
             dhcp: self.dhcp_leases.cloned(),
+            tunnel_addresses: self.tunnel_addresses.cloned(),
             ..self.uplink_leases.cloned()
         }
     }
 
-    fn leases_or_address_sets_changed(&self) -> bool {
-        let fetched = self.fetched_addresses.get();
-        let running = self.running.get();
-        self.current_leases() != running.leases
-            || !Arc::ptr_eq(&fetched, &running.fetched_addresses)
+    /// The fetched addresses, and the rules of `config` that are now outside their schedule.
+    fn current_rule_inputs(&self, config: &RunningConfig) -> FetchedAddresses {
+        plan::schedules::at_time(
+            &self.fetched_addresses.get(),
+            &config.valid.authority().firewall,
+            self.clock.unix_millis(),
+        )
     }
 
-    /// Applies the running revision again if an uplink's lease or a fetched address-set has changed.
+    fn leases_or_address_sets_changed(&self) -> bool {
+        let running = self.running.get();
+        self.current_leases() != running.leases
+            || !plan::fetched::are_same(
+                &self.current_rule_inputs(&running),
+                &running.fetched_addresses,
+            )
+    }
+
+    /// Applies the running revision again if a lease or a fetched address-set has changed, or a schedule starts or ends.
     async fn apply_leases_and_address_sets(&mut self) {
         let running = self.running.cloned();
         if self.leases_or_address_sets_changed()
@@ -273,7 +299,7 @@ impl Reconciler {
             next.valid = Arc::new(Operational::new(committed, &self.site.router, &leases));
             next.leases = leases;
         }
-        next.fetched_addresses = self.fetched_addresses.get();
+        next.fetched_addresses = Arc::new(self.current_rule_inputs(&next));
         let revision = next.revision;
         let (plan, unresolved) = self
             .compiler

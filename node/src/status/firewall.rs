@@ -6,7 +6,7 @@ mod services;
 
 use config::valid::{
     AddressSet, AssertionExpectation, FirewallRule, FlowConditions, Host, PortSet, RateLimitScope,
-    ReachabilityAssertion, RuleAction, Tunnel, WireGuardPeer,
+    ReachabilityAssertion, RemoteEnd, RuleAction, Tunnel,
 };
 use forwarding::stats::hits::PolicyHits;
 use ops::ApiError;
@@ -40,10 +40,12 @@ pub(crate) fn answer_firewall(
         .rules
         .iter()
         .filter(|it| numbers.is_empty() || numbers.contains(&it.number));
-    let rules = rules.map(|it| rule_entry(it, &policy, &hits));
+    let inactive: std::collections::BTreeSet<_> =
+        plan::schedules::inactive_rules(&ctx.running_config.get().fetched_addresses).collect();
+    let rules = rules.map(|it| rule_entry(it, !inactive.contains(&it.number), &policy, &hits));
     let users = plan::tunnel_users::confined_peers(router);
     let rules = users
-        .map(|(tunnel, peer)| vpn_user_entry(tunnel, peer))
+        .map(|(tunnel, peer)| vpn_user_entry(tunnel, &peer))
         .chain(rules);
     let address_sets = firewall.address_sets.iter();
     let address_sets = address_sets.map(|it| address_set_row(ctx, it));
@@ -101,7 +103,12 @@ const fn action_text(allows: bool) -> &'static str {
     if allows { "allow" } else { "drop" }
 }
 
-fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> FirewallEntry {
+fn rule_entry(
+    rule: &FirewallRule,
+    is_active: bool,
+    policy: &Policy,
+    hits: &PolicyHits,
+) -> FirewallEntry {
     let running = policy.firewall().rules();
     let position = running.binary_search_by_key(&rule.number, |it| it.number);
     let label = position.ok().and_then(|it| Some(&running.get(it)?.label));
@@ -119,6 +126,12 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
         });
     let limited_label = rule.max_new_sessions_per_second.and(label);
     let service = rule.service.as_ref().map(|it| format!("service {it}"));
+    let schedule = rule.schedule.as_ref().map(|it| {
+        format!(
+            "schedule {it} (now {})",
+            if is_active { "on" } else { "off" }
+        )
+    });
     let log = rule.log.then(|| "log".to_owned());
     let priority =
         Some(rule.marking.priority()).filter(|it| *it != types::shaping::Priority::Normal);
@@ -128,7 +141,7 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     FirewallEntry {
         hits: label.map(|it| hits.rule_hits(it)),
         rate_limited: limited_label.map(|it| hits.rate_limit_drops(it)),
-        options: [service, log, limit, priority, dscp]
+        options: [service, schedule, log, limit, priority, dscp]
             .into_iter()
             .flatten()
             .collect(),
@@ -137,15 +150,15 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     }
 }
 
-fn vpn_user_entry(tunnel: &Tunnel, peer: &WireGuardPeer) -> FirewallEntry {
-    let networks = condition_text("", &peer.allowed_networks);
-    let uplinks = condition_text("interface ", &peer.allowed_uplinks);
+fn vpn_user_entry(tunnel: &Tunnel, peer: &RemoteEnd<'_>) -> FirewallEntry {
+    let networks = condition_text("", peer.allowed_networks);
+    let uplinks = condition_text("interface ", peer.allowed_uplinks);
     let allowed: Vec<_> = networks.into_iter().chain(uplinks).collect();
     FirewallEntry {
         source: format!(
             "interface {}; {}",
             tunnel.name,
-            join_with_omitted_count(&peer.allowed_ips)
+            join_with_omitted_count(&peer.prefixes)
         ),
         destination: format!("all but {}", allowed.join(" and ")),
         description: Some("VPN user, confined to these; a rule can refuse them too".to_owned()),

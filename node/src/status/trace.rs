@@ -38,7 +38,10 @@ pub(crate) async fn trace_flow(
         };
         return Err(ApiError::Refused { reason });
     };
+    let selector_miss = explain_selector_miss(ctx, &trace, &key)
+        .filter(|_| trace.drop_reason.is_none() && !is_candidate);
     let verdict = match trace.drop_reason {
+        None if selector_miss.is_some() => "drop",
         Some(_) => "drop",
         None if trace.is_for_router => "local",
         None => "forward",
@@ -47,7 +50,7 @@ pub(crate) async fn trace_flow(
         verdict: verdict.to_owned(),
         reason: trace.drop_reason.map(|it| it.to_string()),
         explanation: trace.drop_reason.map_or_else(
-            || explain_delivery(&trace),
+            || selector_miss.unwrap_or_else(|| explain_delivery(&trace)),
             |it| explain_drop(ctx, &trace, &key, it),
         ),
         is_candidate,
@@ -70,6 +73,17 @@ pub(crate) async fn trace_flow(
         notes: trace_notes(&trace, is_candidate),
         ..TraceReply::default()
     })
+}
+
+/// Why the tunnel by which the flow leaves would not encrypt it.
+fn explain_selector_miss(ctx: &NodeView, trace: &Trace, key: &FlowKey) -> Option<String> {
+    let (source, destination) = (
+        trace.source_after_nat.unwrap_or(key.src.ip),
+        trace.destination_after_nat.map_or(key.dst.ip, |it| it.ip),
+    );
+    ctx.features
+        .tunnels
+        .explain_missing_association(trace.egress.as_ref()?, source, destination)
 }
 
 fn text_or_empty(value: Option<impl ToString>) -> String {

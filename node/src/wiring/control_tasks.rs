@@ -282,6 +282,7 @@ fn start_config_reconciler(
         running: sender,
         dhcp_leases: features.dhcp.service().client_leases(),
         uplink_leases: features.uplinks.watch_leases(),
+        tunnel_addresses: features.tunnels.watch_assigned_addresses(),
         uplinks: features.uplinks.clone(),
         fetched_addresses: features.address_sets.subscribe(),
         shutdown: subsystem.shutdown(),

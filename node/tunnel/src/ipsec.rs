@@ -1,34 +1,42 @@
-//! A route-based IKEv2 tunnel, negotiated by its own strongSwan daemon, charon.
+//! An IKEv2 tunnel to a site or to remote users, negotiated by its own strongSwan daemon, charon.
 //!
 //! charon runs and has its credentials on both nodes, but its namespace has addresses only on the active one. SAs are
 //! not replicated: a node that becomes active negotiates new ones, and `INITIAL_CONTACT` tells the peer to discard the
 //! old ones (RFC 7296, section 2.4).
 
-mod charon;
 mod client;
 mod connection;
 pub mod diagnosis;
 mod kernel;
 mod negotiation;
+mod pairs;
 mod program;
 pub mod sa;
+mod server;
+mod site;
+mod users;
 pub mod vici;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use config::valid::Tunnel;
+use ipnet::IpNet;
 use runtime::actor::{Actor, Event};
 use runtime::daemon::Supervisor;
 use types::Instant;
 
-use self::charon::Charon;
 use self::client::Client;
 use self::diagnosis::Finding;
 use self::kernel::Backend;
-pub use self::program::missing_program;
+pub(crate) use self::program::missing_program;
+use self::server::Server;
+use self::site::Site;
 use crate::links::Links;
+use crate::radius::RadiusClient;
 use crate::{Desired, NodeFault, TunnelContext, TunnelStatus};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +47,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the namespace keeps an address that is no longer used, so that charon can send the deletion of its SAs.
 const ADDRESS_HOLD_TIME: Duration = Duration::from_millis(500);
 /// The most narrowed local traffic selectors with `kernel-libipsec`.
-const MAX_SELECTOR_ADDRESSES: usize = 64;
+const MAX_SELECTOR_ADDRESSES: usize = 512;
+
+/// The controller of a running charon.
+enum Charon {
+    Site(Box<Site>),
+    Server(Box<Server>),
+}
 
 /// Runs one IPsec tunnel on this node.
 pub struct IpsecActor {
@@ -47,9 +61,16 @@ pub struct IpsecActor {
     links: Option<Links>,
     backend: Option<Backend>,
     supervisor: Supervisor,
+    /// The file with which charon was last started.
+    settings: String,
+    radius: Option<RadiusClient>,
+    /// Whether `radius` does not relay yet.
+    is_relay_due: bool,
+    /// The state of the last check.
+    checked: Option<Arc<Desired>>,
     /// `Some` once the running daemon has answered.
     charon: Option<Charon>,
-    /// The addresses that were added for [`Finding::MissingLocalAddress`].
+    /// The addresses that were added for the local traffic selectors of `kernel-libipsec`.
     selector_addresses: BTreeSet<IpAddr>,
     /// The addresses of the outer link, each with its time of removal if it is no longer used.
     outer_addresses: BTreeMap<IpAddr, Option<Instant>>,
@@ -73,6 +94,10 @@ impl IpsecActor {
             context,
             links: None,
             backend: None,
+            settings: String::new(),
+            radius: None,
+            is_relay_due: false,
+            checked: None,
             charon: None,
             selector_addresses: BTreeSet::new(),
             outer_addresses: BTreeMap::new(),
@@ -85,13 +110,13 @@ impl IpsecActor {
             Some(links) => links,
             None => Links::create(&desired.tunnel)
                 .await
-                .map_err(failed("create the links"))?,
+                .map_err(NodeFault::of_step("create the links"))?,
         };
         let addresses = self.update_outer_addresses(desired);
         let linked = links.reconcile(desired.tunnel.mtu, &addresses).await;
         let supervised = self.supervise(&mut links, desired).await;
         self.links = Some(links);
-        supervised.and(linked.map_err(failed("configure the links")))
+        supervised.and(linked.map_err(NodeFault::of_step("configure the links")))
     }
 
     fn update_outer_addresses(&mut self, desired: &Desired) -> Vec<IpAddr> {
@@ -112,14 +137,36 @@ impl IpsecActor {
             Some(backend) => backend,
             None => *self.backend.insert(Backend::select(links).await),
         };
+        let tunnel = &desired.tunnel;
+        self.add_selector_addresses(links, backend, tunnel).await?;
+        let settings = program::settings(tunnel, backend);
+        let radius = tunnel.remote_access().and_then(|it| it.radius.as_ref());
+        if self.settings != settings || self.radius.as_ref().map(RadiusClient::settings) != radius {
+            // The relay's ports are free again when charon may start.
+            self.supervisor.stop();
+            (self.charon, self.radius) = (None, RadiusClient::start(&self.context.network, tunnel));
+            self.settings.clone_from(&settings);
+            self.is_relay_due = true;
+            backend
+                .flush(links)
+                .await
+                .map_err(NodeFault::of_step("delete the kernel's SAs"))?;
+        }
         if self.supervisor.is_start_due() {
-            program::missing_for(backend).map_or(Ok(()), Err)?;
+            program::missing_for(tunnel, backend).map_or(Ok(()), Err)?;
+            if let Some(radius) = self.radius.as_mut().filter(|_| self.is_relay_due) {
+                radius
+                    .relay_from(links.namespace())
+                    .await
+                    .map_err(NodeFault::of_step("open the relay to RADIUS"))?;
+            }
+            self.is_relay_due = false;
             backend
                 .create_device(links)
                 .await
-                .map_err(failed("create the XFRM interface"))?;
+                .map_err(NodeFault::of_step("create the XFRM interface"))?;
             self.supervisor
-                .start(links.namespace(), move || program::prepare(backend))
+                .start(links.namespace(), move || program::prepare(&settings))
                 .await;
         }
         let controlled = self.control(links, backend, desired).await;
@@ -133,7 +180,7 @@ impl IpsecActor {
             backend
                 .flush(links)
                 .await
-                .map_err(failed("delete the kernel's SAs"))?;
+                .map_err(NodeFault::of_step("delete the kernel's SAs"))?;
         }
         match &self.supervisor.state().last_failure {
             Some((_, why)) if self.charon.is_none() => {
@@ -141,6 +188,27 @@ impl IpsecActor {
             }
             _ => Ok(()),
         }
+    }
+
+    async fn add_selector_addresses(
+        &mut self,
+        links: &Links,
+        backend: Backend,
+        tunnel: &Tunnel,
+    ) -> Result<(), NodeFault> {
+        if backend == Backend::Libipsec
+            && self.checked.as_ref().is_none_or(|it| it.tunnel != *tunnel)
+        {
+            for address in local_selectors(tunnel)
+                .filter(|it| self.selector_addresses.insert(*it))
+                .collect::<Vec<_>>()
+            {
+                kernel::add_loopback_address(links, address)
+                    .await
+                    .map_err(NodeFault::of_step("install a traffic selector"))?;
+            }
+        }
+        Ok(())
     }
 
     /// Applies `desired` to charon, if it runs. An error says why it must be restarted.
@@ -156,29 +224,40 @@ impl IpsecActor {
         let clock = self.context.clock;
         let no_answer = |error| format!("does not answer: {error}");
         if self.charon.is_none() {
-            let connect = || Client::connect(links.namespace());
+            let connect = || Client::connect(links);
             let (commands, events) = match tokio::try_join!(connect(), connect()) {
                 Ok(clients) => clients,
                 Err(_) if clock.now() < started_at + START_TIMEOUT => return Ok(()),
                 Err(error) => return Err(no_answer(error)),
             };
-            self.charon = Some(
-                Charon::new(backend, commands, events)
-                    .await
-                    .map_err(no_answer)?,
-            );
+            self.charon = Some(match desired.tunnel.remote_access() {
+                Some(_) => Charon::Server(Box::new(
+                    Server::new(backend, commands, events)
+                        .await
+                        .map_err(no_answer)?,
+                )),
+                None => Charon::Site(Box::new(
+                    Site::new(backend, commands, events)
+                        .await
+                        .map_err(no_answer)?,
+                )),
+            });
         }
         let joined = links.join(backend.device()).await;
         joined.map_err(|error| format!("has no usable device: {error}"))?;
-        if let Some(charon) = &mut self.charon {
-            charon.reconcile(desired, clock).await.map_err(no_answer)?;
+        match &mut self.charon {
+            Some(Charon::Site(site)) => site.reconcile(desired, clock).await.map_err(no_answer)?,
+            Some(Charon::Server(server)) => {
+                server.reconcile(desired, clock).await.map_err(no_answer)?;
+            }
+            None => {}
         }
         self.supervisor.record_health_response();
         Ok(())
     }
 
     async fn handle_finding(&mut self, finding: Finding, now: Instant) {
-        let (Some(charon), Some(links)) = (&mut self.charon, &self.links) else {
+        let (Some(Charon::Site(charon)), Some(links)) = (&mut self.charon, &self.links) else {
             return;
         };
         match finding {
@@ -204,17 +283,31 @@ impl IpsecActor {
     async fn check(&mut self) {
         let desired = self.context.desired.get_and_mark_seen();
         let fault = self.reconcile(&desired).await.err();
-        let peer = self
-            .charon
-            .as_ref()
-            .and_then(|it| it.peer_status(&desired.tunnel.name));
-        self.context.status.send_if_changed(TunnelStatus {
+        let mut status = TunnelStatus {
             activation: desired.activation,
-            is_ready: fault.is_none() && self.charon.is_some(),
             implementation: self.backend.map_or("", Backend::name),
             fault,
-            peers: peer.into_iter().collect(),
-        });
+            radius_error: self.radius.as_ref().and_then(RadiusClient::error),
+            ..TunnelStatus::default()
+        };
+        match &self.charon {
+            Some(Charon::Site(site)) => status.peers = site.statuses(&desired.tunnel.name),
+            Some(Charon::Server(server)) => {
+                (status.peers, status.addresses) =
+                    (server.statuses(), Some(server.roster.leases().clone()));
+                let refusal = server
+                    .load_error
+                    .as_ref()
+                    .map(|why| NodeFault::Failed(format!("charon refused the settings: {why}")));
+                status.fault = status.fault.or(refusal);
+            }
+            None => {}
+        }
+        status.is_ready = status.fault.is_none() && self.charon.is_some();
+        let previous = self.checked.replace(Arc::clone(&desired));
+        self.context
+            .publish(status, previous.as_deref(), &desired, self.radius.as_ref());
+
         let clock = self.context.clock;
         let (now, tick) = (clock.now(), clock.next_tick(CHECK_INTERVAL));
         self.check_at = match self.supervisor.next_start_at() {
@@ -230,9 +323,12 @@ impl Actor for IpsecActor {
 
     async fn receive(&mut self) -> Option<Input> {
         let event = async {
-            if let Some(charon) = &mut self.charon
-                && let Ok(finding) = charon.next_event().await
-            {
+            let received = match &mut self.charon {
+                Some(Charon::Site(site)) => site.next_event().await,
+                Some(Charon::Server(server)) => server.next_event().await.map(|()| None),
+                None => Err(io::ErrorKind::NotConnected.into()),
+            };
+            if let Ok(finding) = received {
                 return finding;
             }
             // A closed socket is followed by the daemon's exit, or by a failed check.
@@ -267,6 +363,23 @@ impl Actor for IpsecActor {
     }
 }
 
-fn failed(step: &'static str) -> impl Fn(io::Error) -> NodeFault {
-    move |error| NodeFault::Failed(format!("cannot {step}: {error}"))
+/// An address in each configured local traffic selector that is not for all addresses.
+fn local_selectors(tunnel: &Tunnel) -> impl Iterator<Item = IpAddr> {
+    let pairs = tunnel
+        .ipsec()
+        .into_iter()
+        .flat_map(|it| &it.subnet_pairs)
+        .map(|it| it.local);
+    let routes = tunnel.remote_access().into_iter().flat_map(|access| {
+        access
+            .users
+            .iter()
+            .map(Some)
+            .chain([None])
+            .flat_map(|it| access.routes_for(it))
+    });
+    pairs
+        .chain(routes)
+        .filter(|it| it.prefix_len() > 0)
+        .map(|it: IpNet| it.hosts().next().unwrap_or_else(|| it.network()))
 }

@@ -20,6 +20,8 @@ use config::valid::Tunnel;
 use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkMessage};
 use rtnetlink::{Handle, LinkUnspec, LinkVeth};
 use runtime::daemon::{Namespace, mount_tmpfs};
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::UnixStream;
 use types::MacAddr;
 
 use self::netlink::Netlink;
@@ -29,13 +31,18 @@ use self::relay::Relay;
 pub(crate) const OUTER_DEVICE: &str = "outer";
 /// The index of [`OUTER_DEVICE`]. It stays the same when the device is created again.
 pub(crate) const OUTER_IFINDEX: u32 = 0x1_0001;
+/// The source addresses of WireGuard's and OpenVPN's packets, which the data plane translates to those of an uplink.
+pub(crate) const OUTER_ADDRESSES: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(198, 19, 240, 3)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 3)),
+];
 const INNER_DEVICE: &str = "inner";
 const INNER_IFINDEX: u32 = 0x1_0002;
 
 /// The address of the data plane's devices. No frame is sent to it, so the node's IP stack discards them all.
 const DATA_PLANE_MAC: MacAddr = MacAddr([0x02, 0x74, 0x77, 0x69, 0x6e, 0x74]);
 const ETHERNET_MTU: u32 = 1_500;
-/// An upper bound on the bytes that either protocol adds to a packet.
+/// An upper bound on the bytes that any protocol adds to a packet.
 const MAX_OVERHEAD_BYTES: u32 = 150;
 const OUTER_ROUTE_METRIC: u32 = 1_024;
 const XFRM_ROUTE_METRIC: u32 = 4_096;
@@ -89,7 +96,7 @@ impl Links {
                 data_plane_device: tunnel.outer_device_name(),
             },
             mtu: tunnel.mtu.into(),
-            needs_ipv6_route: tunnel.ipsec().is_some(),
+            needs_ipv6_route: tunnel.listen_port().is_none(),
             joined: None,
         };
         links.inside.set_up("lo", u16::MAX.into()).await?;
@@ -99,6 +106,16 @@ impl Links {
 
     pub(crate) const fn namespace(&self) -> &Namespace {
         &self.namespace
+    }
+
+    /// Connects to the Unix socket `path` in the namespace.
+    pub(crate) async fn connect(&self, path: &'static str) -> io::Result<UnixStream> {
+        let connect = move || {
+            let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
+            socket.connect(&SockAddr::unix(path)?)?;
+            UnixStream::from_std(socket.into())
+        };
+        self.namespace.run(connect).await
     }
 
     /// A netlink connection inside the namespace.

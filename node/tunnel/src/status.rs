@@ -16,8 +16,13 @@ pub struct TunnelStatus {
     pub implementation: &'static str,
     /// Why this node cannot run the tunnel.
     pub fault: Option<NodeFault>,
-    /// Each configured peer, on the active node. An IPsec tunnel has one, with the tunnel's name.
+    /// Each peer or user, on the active node. The one peer of an IPsec tunnel or OpenVPN client has the tunnel's name,
+    /// and is followed by its subnet pairs.
     pub peers: Vec<PeerStatus>,
+    /// The addresses that are in use or reserved, if the active node knows them.
+    pub addresses: Option<crate::AssignedAddresses>,
+    /// Why no RADIUS server answers.
+    pub radius_error: Option<String>,
 }
 
 /// A fault that keeps a node from running a tunnel, whatever its peers do.
@@ -34,6 +39,13 @@ pub enum NodeFault {
     /// The namespace, a device or the daemon does not work.
     #[error("{0}")]
     Failed(String),
+}
+
+impl NodeFault {
+    /// Returns a function that names the `step` that has failed with an error.
+    pub(crate) fn of_step(step: &'static str) -> impl Fn(std::io::Error) -> Self {
+        move |error| Self::Failed(format!("cannot {step}: {error}"))
+    }
 }
 
 /// The state of one remote end of a tunnel.
@@ -53,6 +65,26 @@ pub struct PeerStatus {
     pub sent_bytes: u64,
     /// The negotiated algorithms, or more about `down`. May be empty.
     pub detail: String,
+}
+
+impl PeerStatus {
+    /// A peer without an endpoint or traffic.
+    pub(crate) fn new(name: &str, down: Option<DownReason>, detail: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            down,
+            endpoint: None,
+            last_handshake_unix_ms: None,
+            received_bytes: 0,
+            sent_bytes: 0,
+            detail: detail.into(),
+        }
+    }
+
+    /// The name under which `tunnel` lists a subnet pair or a remote network.
+    pub fn pair_name(tunnel: &Name, pair: impl core::fmt::Display) -> Name {
+        format!("{tunnel}/{pair}").as_str().into()
+    }
 }
 
 /// Why a peer is not up. The nodes exchange this value, so new variants go at the end.

@@ -14,7 +14,7 @@ mod settings;
 mod tool;
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,16 +23,11 @@ use runtime::actor::{Actor, Event};
 use types::Instant;
 
 use self::backend::Backend;
-pub use self::backend::missing_program;
+pub(crate) use self::backend::missing_program;
 use self::device::Device;
-use crate::links::Links;
+use crate::links::{Links, OUTER_ADDRESSES};
 use crate::{Desired, NodeFault, TunnelContext, TunnelStatus};
 
-/// The source addresses of the encrypted packets, which the data plane translates to those of an uplink.
-const OUTER_ADDRESSES: [IpAddr; 2] = [
-    IpAddr::V4(Ipv4Addr::new(198, 19, 240, 3)),
-    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 3)),
-];
 const TICK: Duration = Duration::from_secs(1);
 /// The shortest pause before a sample that a peer's timer requires.
 const MIN_SAMPLE_DELAY: Duration = Duration::from_millis(50);
@@ -192,6 +187,7 @@ impl Actor for WireGuardActor {
             implementation: device.map_or("", |_| self.backend.name()),
             fault: self.fault.clone(),
             peers: device.map_or_default(|it| it.peers.status()),
+            ..TunnelStatus::default()
         };
         if previous.tunnel != self.desired.tunnel || *self.context.status.get() != status {
             self.context.status.send(status);

@@ -5,6 +5,8 @@
 
 #[path = "../../../proto/wire/fuzz/src/mutation.rs"]
 mod mutation;
+#[path = "../fuzz/src/openvpn.rs"]
+mod openvpn;
 #[path = "../fuzz/src/vici.rs"]
 mod vici;
 #[path = "../fuzz/src/wg_dump.rs"]
@@ -18,4 +20,9 @@ fn wg_dump_fuzz_target_passes_on_mutated_seeds() {
 #[test]
 fn vici_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("vici", 10_000, vici::run);
+}
+
+#[test]
+fn openvpn_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("openvpn", 10_000, openvpn::run);
 }

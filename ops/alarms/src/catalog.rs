@@ -109,13 +109,13 @@ catalog! {
         next_step: "Free space in the data directory. After a lost file, start the other node.",
     }
     AddressSetFetchFailed "address-set-fetch-failed": Router, System, Major, (0, 1) after [DnsNoResolver, NextHop] {
-        cause: "The list of an address-set cannot be downloaded, is too large or is invalid, or one of its host names does not resolve.",
-        impact: "Firewall rules use the last good copy.",
+        cause: "The list of an address-set or a DNS block list cannot be downloaded, is too large or is invalid, or one of its host names does not resolve.",
+        impact: "The last good copy stays in use.",
         next_step: "Check the url or host-name, the router's dns server and the route to the server.",
     }
     AddressSetMissing "address-set-missing": Router, System, Critical, (10, 1) after [AddressSetFetchFailed] {
-        cause: "An address-set has no copy of its list, or none of its host names has resolved yet.",
-        impact: "Rules fail closed: a block list blocks every new transit flow, and an allow list admits none.",
+        cause: "An address-set or a DNS block list has no copy of its list, or none of its host names has resolved yet.",
+        impact: "Rules fail closed: a block list blocks every new transit flow, and an allow list admits none. A DNS block list has only its typed domains.",
         next_step: "See 'tandem show firewall' for the error of the last attempt.",
     }
     AddressSetDiffers "address-set-differs": Node, System, Major, (0, 1) {
@@ -159,9 +159,14 @@ catalog! {
         next_step: "See 'tandem show uplinks' for the reason, and check what the provider offers.",
     }
     TunnelDown "tunnel-down": Router, Interface, Major, (5, 1) after [DhcpNoLease, PppoeDown, GatewayDown] {
-        cause: "The handshake with an IPsec peer, or with a WireGuard peer that has an endpoint, fails.",
+        cause: "The handshake with an IPsec peer, an OpenVPN server or a WireGuard peer that has an endpoint fails, or the peer refuses a pair of subnets.",
         impact: "Traffic for that site is dropped, unless another tunnel has a route to it.",
         next_step: "See 'tandem show tunnels' for the reason, and compare the settings of both ends.",
+    }
+    RadiusDown "radius-down": Router, Interface, Major, (0, 1) after [DhcpNoLease, PppoeDown, GatewayDown] {
+        cause: "No RADIUS server of a tunnel answers. A server is also silent if it has another secret, or does not know the router's address.",
+        impact: "Its users cannot log in. Connected ones stay.",
+        next_step: "See the server's log, and compare the secret.",
     }
     TunnelFailed "tunnel-failed": Node, Interface, Major, (5, 1) {
         cause: "The node lacks a VPN program, or cannot start it.",

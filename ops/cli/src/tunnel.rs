@@ -1,4 +1,4 @@
-//! `tandem tunnel`: adds and removes WireGuard users, each with one ordinary commit.
+//! `tandem tunnel`: adds and removes VPN users, each with one ordinary commit.
 
 use std::process::ExitCode;
 
@@ -19,19 +19,20 @@ use crate::show::{CliOutput, CommandResult, print_result};
 /// The light border around a QR code, in modules (ISO/IEC 18004).
 const QUIET_ZONE: usize = 4;
 
-/// Add and remove the users of a WireGuard tunnel.
+/// Add and remove the users of a tunnel.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TunnelCommand {
-    /// Add a WireGuard user, and print the client's configuration and its QR code.
+    /// Add a user, and print the client's configuration, for WireGuard also as a QR code.
     #[command(
         after_help = "The configuration goes to standard output, and has the only copy of the user's private key.
 
 Examples:
   tandem tunnel add-user vpn phone
-  tandem tunnel add-user vpn laptop --public-address vpn.example.com --all-traffic > laptop.conf"
+  tandem tunnel add-user vpn laptop --public-address vpn.example.com --all-traffic > laptop.conf
+  tandem tunnel add-user staff ann --protocol ikev2 --profile apple > ann.mobileconfig"
     )]
     AddUser(AddUserArgs),
-    /// Remove a WireGuard user, who loses access at once.
+    /// Remove a user, who loses access at once.
     #[command(after_help = "Examples:\n  tandem tunnel remove-user vpn phone")]
     RemoveUser(UserArgs),
 }
@@ -63,6 +64,15 @@ pub struct AddUserArgs {
     /// The subnet of a new tunnel [default: a free /24 in 10.200.0.0/16].
     #[arg(long, value_name = "PREFIX")]
     subnet: Option<String>,
+    /// wireguard, ikev2 or openvpn [default: that of the tunnel, or for a new one wireguard].
+    #[arg(long)]
+    protocol: Option<String>,
+    /// The device of an IKEv2 user: apple, windows or other [default: other].
+    #[arg(long, value_name = "DEVICE")]
+    profile: Option<String>,
+    /// The date from which the user is refused, such as 2027-03-31.
+    #[arg(long, value_name = "DATE")]
+    expires: Option<String>,
     #[command(flatten)]
     user: UserArgs,
 }
@@ -114,6 +124,9 @@ async fn add_user(args: &AddUserArgs) -> Result<CommandResult, Failure> {
         networks: args.networks.clone(),
         all_traffic: args.all_traffic,
         subnet: args.subnet.clone(),
+        protocol: args.protocol.clone(),
+        profile: args.profile.clone(),
+        expires: args.expires.clone(),
     };
     let mut user = Client::from_options(&how.options)
         .await?
@@ -160,16 +173,15 @@ fn with_client_config(
         return Ok(page);
     }
     let notes: String = user.notes.iter().flat_map(|it| [it, "\n"]).collect();
-    let reminder =
-        "Save the configuration or scan its code now: the router does not keep the private key.\n";
-    let err = [
-        &page.out,
-        &page.err,
-        &notes,
-        reminder,
-        &draw_qr_code(&user.qr_rows),
-    ]
-    .concat();
+    let reminder = if user.public_key.is_empty() {
+        "Save the profile now: the router does not show a password again.\n".to_owned()
+    } else {
+        let code = draw_qr_code(&user.qr_rows);
+        format!(
+            "Save the configuration or scan its code now: the router does not keep the private key.\n{code}"
+        )
+    };
+    let err = [page.out, page.err, notes, reminder].concat();
     Ok(CliOutput {
         out: user.client_config,
         err,

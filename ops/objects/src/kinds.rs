@@ -10,6 +10,8 @@ mod port_forward;
 mod rule;
 mod tunnel;
 mod uplink;
+mod vpn_profile;
+mod vpn_server;
 mod vpn_user;
 
 use crate::Kind;

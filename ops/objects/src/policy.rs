@@ -388,12 +388,12 @@ pub fn set_passage(site: &mut Site<'_>, description: &str, passage: Option<&Pass
 
 /// Lets UDP packets from the uplinks reach `port` of the router, if a rule would refuse them with all other traffic. Without
 /// a port, deletes the rule with this `description`.
-pub(crate) fn open_router_port(site: &mut Site<'_>, description: &str, port: Option<&str>) {
-    let wanted = port.and_then(|port| {
+pub(crate) fn open_router_port(site: &mut Site<'_>, description: &str, ports: &[String]) {
+    let wanted = Some(ports).filter(|it| !it.is_empty()).and_then(|ports| {
         let conditions = vec![
             (&DESTINATION, words([ROUTER])),
             (&PROTOCOL, words(["udp"])),
-            (&DESTINATION_PORT, words([port])),
+            (&DESTINATION_PORT, ports.to_vec()),
         ];
         site.allowance((&site.uplink_names(), Exit::Router), false, conditions)
     });

@@ -29,6 +29,8 @@ pub struct Facts {
     pub committed: Candidate,
     /// Whether a password may be compared with the stored one. That tells the caller whether a guess is right.
     pub may_compare_passwords: bool,
+    /// Whether a profile may contain a key of the committed configuration.
+    pub may_reveal_keys: bool,
     /// The uplinks' current addresses, the preferred one first.
     pub uplink_addresses: Vec<UplinkAddress>,
     /// The addresses that hosts have leased or are using.
@@ -52,6 +54,8 @@ pub struct Secret {
     pub text: String,
     /// Its QR code, as [`qr_rows`] returns it.
     pub qr_rows: Vec<String>,
+    /// The extension of a file for it; empty for an API key.
+    pub extension: &'static str,
 }
 
 /// The QR code of `text`: one string per row, with 1 for a dark module and 0 for a light one. Empty for a long text.

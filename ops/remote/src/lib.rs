@@ -3,12 +3,14 @@
 //! No function has a time limit of its own, so callers set one. Errors contain no secret, and no path of a URL.
 
 pub mod acme;
+pub mod dns;
 pub mod dns_update;
 pub mod dyndns2;
 pub mod http;
 pub mod mail;
 mod network;
 pub mod program;
+pub mod radius;
 pub mod sftp;
 pub mod trap;
 

@@ -48,6 +48,12 @@ function tables(context) {
       rows: interfaces,
       columns: { Interface: interfaceName, "DHCP client": "dhcp", "Relay to": "dhcp-relay", "DNS forwarder": "dns-forwarder" },
     }),
+    listCard(context, {
+      title: "Broadcast relays",
+      rows: context.router.all("broadcast-relay"),
+      columns: { Name: "name", "UDP ports": "port", Networks: "interface", Description: "description" },
+      add: addButton(context, "broadcast relay", { parents: [context.router], list: "broadcast-relay" }),
+    }),
   ];
 }
 

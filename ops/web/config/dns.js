@@ -13,8 +13,10 @@ import { objectTable } from "./objects.js";
 function tables(context) {
   const block = context.router.child("dns", []);
   const editResolvers = () => {
-    const { element, read } = leafField(block, block.schema("server"), block.data?.server, "Resolvers");
-    editsDialog(context, "Edit upstream resolvers", () => setLeaf(block, block.schema("server"), read()), element);
+    const labels = { server: "Resolvers", dnssec: "Validate DNSSEC", "rebind-protection": "Refuse private addresses in public answers" };
+    const fields = Object.entries(labels).map(([name, label]) => ({ name, ...leafField(block, block.schema(name), block.data?.[name], label) }));
+    const edits = () => fields.flatMap(({ name, read }) => setLeaf(block, block.schema(name), read()));
+    editsDialog(context, "Edit upstream resolvers", edits, h("div", fields.map((it) => it.element)));
   };
   return [
     listCard(context, {
@@ -29,6 +31,19 @@ function tables(context) {
       rows: block.all("domain"),
       columns: { Name: (it) => it.name, Servers: "server", Local: "local", Description: "description" },
       add: addButton(context, "domain", { parents: [block], list: "domain" }),
+    }),
+    listCard(context, {
+      title: "Block lists",
+      note: "The forwarder answers that these names do not exist.",
+      rows: block.all("block-list"),
+      columns: { Name: "name", Networks: "interface", Exceptions: "exception", Description: "description" },
+      add: addButton(context, "block list", { parents: [block], list: "block-list" }),
+    }),
+    listCard(context, {
+      title: "Resolvers by TLS",
+      rows: block.all("tls-server"),
+      columns: { Address: "address", "Name in its certificate": "host-name", Description: "description" },
+      add: addButton(context, "TLS resolver", { parents: [block], list: "tls-server" }),
     }),
     panel("Upstream resolvers", may("config-write") && button("Edit…", editResolvers), h("p", block.text("server") ?? "Those that the provider assigns.")),
   ];

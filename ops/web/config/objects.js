@@ -34,11 +34,11 @@ export function showSecret() {
   const done = () => sessionStorage.setItem("secrets", JSON.stringify(secrets().slice(1)));
   dialog(
     `Access for ${secret.name}`,
-    h("p", isFile && "Scan the code with the WireGuard app, or download the file. ", h("strong", "This is the only copy of the key.")),
+    h("p", isFile && (secret.qr_rows.length > 0 ? "Scan the code with the WireGuard app, or download the file. " : "Download the file, and open it on the device. "), h("strong", "This is the only copy of the key.")),
     draft && h("p.warn", "It works after you commit the candidate."),
     secret.qr_rows.length > 0 && qrCode(secret.qr_rows),
     h("details", { open: secret.qr_rows.length === 0 }, h("summary", "Show as text"), h("pre", secret.text)),
-    h("footer", h("div.row", isFile && button("Download", () => download(`${secret.name.slice(0, MAX_FILE_STEM)}.conf`, new Blob([secret.text])), ".primary"), h("span", { onclick: done }, closer()))),
+    h("footer", h("div.row", isFile && button("Download", () => download(`${secret.name.slice(0, MAX_FILE_STEM)}.${secret.extension}`, new Blob([secret.text])), ".primary"), h("span", { onclick: done }, closer()))),
   ).addEventListener("close", showSecret);
 }
 

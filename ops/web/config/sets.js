@@ -17,6 +17,13 @@ function tables(context) {
       add: addButton(context, "port set", { parents: [authority], list: "port-set" }),
     }),
     listCard(context, {
+      title: "Schedules",
+      note: "A rule with a schedule applies only at these times.",
+      rows: authority.all("schedule"),
+      columns: { Name: "name", Periods: "period", "Time zone": "time-zone", Description: "description" },
+      add: addButton(context, "schedule", { parents: [authority], list: "schedule" }),
+    }),
+    listCard(context, {
       title: "Assertions",
       note: "A commit that breaks an assertion is refused.",
       rows: authority.all("firewall assertion"),

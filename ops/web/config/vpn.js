@@ -26,6 +26,15 @@ export function tunnelStatus(tunnels) {
   return table(columns, tunnels);
 }
 
+/** @type {Record<string, Data>} The content of a new tunnel of each kind. */
+const PROTOCOLS = {
+  IPsec: { ipsec: {} },
+  WireGuard: { wireguard: { peer: [{}] } },
+  "IKEv2 server": { "ikev2-server": {} },
+  "OpenVPN server": { "openvpn-server": {} },
+  "OpenVPN client": { "openvpn-client": {} },
+};
+
 /** @param {Context} context */
 const tunnelList = (context) => listCard(context, {
   title: "Tunnel settings",
@@ -33,13 +42,13 @@ const tunnelList = (context) => listCard(context, {
   rows: context.router.all("tunnel"),
   columns: {
     Name: "name",
-    Protocol: (it) => (it.data?.ipsec ? "IPsec" : "WireGuard"),
+    Protocol: (it) => Object.keys(PROTOCOLS).find((name) => it.data?.[Object.keys(PROTOCOLS[name])[0]]),
     Addresses: (it) => it.all("address").map(withLength).join(", "),
     Tenant: "tenant",
     Enabled: "enabled",
     Description: "description",
   },
-  add: Object.entries({ IPsec: { ipsec: {} }, WireGuard: { wireguard: { peer: [{}] } } }).map(([name, initial]) =>
+  add: Object.entries(PROTOCOLS).map(([name, initial]) =>
     addButton(context, `${name} tunnel`, { parents: [context.router], list: "tunnel", initial: () => initial })),
 });
 
@@ -66,7 +75,11 @@ export function vpn(view) {
   const keys = view.asked(async () => {
     ({ tunnels } = await get("/tunnels"));
     lists.forEach((it) => it.draw());
-    return tunnels.map((it) => it.public_key && h("p.faint", `${it.name} has the public key `, h("code", it.public_key)));
+    const pairs = tunnels.flatMap((it) => it.peers.filter((/** @type {Data} */ peer) => peer.name.startsWith(`${it.name}/`)));
+    return [
+      pairs.length > 0 && table({ "Subnet pair": "name", State: state, Networks: "detail" }, pairs),
+      ...tunnels.map((it) => it.public_key && h("p.faint", `${it.name} has the public key `, h("code", it.public_key))),
+    ];
   });
   return Promise.all([
     objectTable(view, "vpn-user", "Users and sites", { columns: (usual) => [...usual, ...peerColumns], extend }),

@@ -154,6 +154,9 @@ pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     if matches!(leaf.kind, Kind::CertificateKey) {
         return crate::schema::kind::tunnel::DUMMY_CERTIFICATE_KEY.to_owned();
     }
+    if matches!(leaf.kind, Kind::StaticKey) {
+        return "00".repeat(crate::schema::kind::tunnel::STATIC_KEY_LEN);
+    }
     if matches!(leaf.kind, Kind::TotpSecret) {
         return "A".repeat(32);
     }

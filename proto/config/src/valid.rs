@@ -15,8 +15,10 @@ mod ipv6_lease;
 mod lease;
 mod monitoring;
 mod peer_keys;
+mod remote_access;
 mod routed_block;
 mod router;
+mod schedule;
 mod secret;
 mod subnet_reference;
 mod tunnel;
@@ -34,16 +36,17 @@ pub use crate::schema::authority::{
 };
 pub use crate::schema::backup::{Backups, HttpsDestination, SftpDestination};
 pub use crate::schema::bgp::{Bgp, BgpNeighbor, GracefulRestartMode};
+pub use crate::schema::broadcast_relay::BroadcastRelay;
 pub use crate::schema::certificate::{Acme, ServerCertificate};
 pub use crate::schema::delegation::DelegatedSubnet;
 pub use crate::schema::dhcp::{BootClientType, DhcpAssignment, DhcpOptions, DhcpPool, DhcpServer};
 pub use crate::schema::dhcp_client::DhcpClient;
 pub use crate::schema::directory::{DirectoryGroup, Ldap, LdapTls, OpenId};
-pub use crate::schema::dns::DnsOverrides;
+pub use crate::schema::dns::{DnsBlockList, DnsOverrides, DnsTlsServer};
 pub use crate::schema::dynamic_dns::{DnsUpdateServer, DynamicDns, Dyndns2, TsigAlgorithm};
 pub use crate::schema::firewall::{
-    AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions, PortSet,
-    RateLimitScope, ReachabilityAssertion, RuleAction,
+    AddressSet, AssertionExpectation, BuiltInAddresses, Firewall, FirewallRule, FlowConditions,
+    PortSet, RateLimitScope, ReachabilityAssertion, RuleAction,
 };
 pub use crate::schema::host::Host;
 pub use crate::schema::host_service::{HostService, HostServiceType};
@@ -56,6 +59,9 @@ pub use crate::schema::nat::{
 pub use crate::schema::node::{Node, SessionProcessorCount};
 pub use crate::schema::notifications::{
     MailReceiver, MailTls, Notifications, TrapReceiver, Webhook,
+};
+pub use crate::schema::openvpn::{
+    ControlChannelKeyMode, OpenVpn, OpenVpnClient, OpenVpnServer, OpenVpnTransport,
 };
 pub use crate::schema::ospf::{
     Ospf, OspfAuthentication, OspfInterface, OspfNetworkType, OspfVersion,
@@ -70,11 +76,13 @@ pub use crate::schema::redundancy::{
     Bfd, RedundancyGroup, RedundancyGroupMember, RevertPolicy, RevertSettings,
     StandbyFloodForwarding, TrackedCondition, TrackedHost,
 };
+pub use crate::schema::remote_access::{Ikev2Server, Radius, RemoteAccess, VpnUser};
 pub use crate::schema::router::Router;
 pub use crate::schema::router_advertisement::{RouterAdvertisement, RouterPreference};
 pub use crate::schema::routing::{
     Redistribution, RouteSource, RoutingPlacement, RoutingProtocols, StaticRoute, StaticRouteTarget,
 };
+pub use crate::schema::schedule::Schedule;
 pub use crate::schema::service_route::{
     FailOnAllOrAnyHost, ForwardingMethod, NextHop, ProbeProfile, ReachabilityDetection,
     ServiceRoute, ServiceRouteOptions,
@@ -86,20 +94,21 @@ pub use crate::schema::shaping::Shaping;
 pub use crate::schema::snmp::{Snmp, SnmpAuthentication, SnmpUser};
 pub use crate::schema::telemetry::{Collector, OtlpCompression, OtlpProtocol};
 pub use crate::schema::time::Time;
-pub use crate::schema::tunnel::{Ipsec, Tunnel, WireGuard, WireGuardPeer};
+pub use crate::schema::tunnel::{Ipsec, SubnetPair, Tunnel, WireGuard, WireGuardPeer};
 pub use crate::schema::uplink::{Ipv6AddressMode, Ipv6Client, Pppoe};
 
 pub use delegation::SubnetFault;
 pub use dhcp::{DhcpClientIdentity, DhcpRelay, DhcpRole};
-pub(crate) use dns::name_and_parent_domains;
-pub use dns::{DnsDomain, DnsRecord};
+pub use dns::{DnsDomain, DnsRecord, name_and_parent_domains};
 pub use firewall::{AddressMatch, IcmpType, IpProtocol, Negatable, PortMatch};
 pub use lease::{LeasedAddress, LeasedRoutes, Origin};
 pub use router::NodeInterface;
+pub(crate) use schedule::Day;
+pub use schedule::{Moment, Period};
 pub use secret::Secret;
 pub use subnet_reference::SubnetReference;
 pub(crate) use subnet_reference::as_slaac_subnet;
-pub use tunnel::{Der, IpsecAuthentication, TunnelHost, TunnelProtocol};
+pub use tunnel::{Der, IpsecAuthentication, RemoteEnd, StaticKey, TunnelHost, TunnelProtocol};
 pub use uplink::{Ipv6Lease, PppoeSession, UplinkLeases};
 
 /// A complete configuration that has passed validation.

@@ -5,6 +5,7 @@
 
 mod access;
 mod address;
+mod broadcast_relay;
 mod delegation;
 mod device;
 mod dhcp;
@@ -56,6 +57,7 @@ mod wellformed;
 
 use types::ClusterVersion;
 
+pub(crate) use self::address::unusable_address_reason;
 use crate::candidate::{Block, Candidate};
 use crate::findings::Findings;
 use crate::problem::{Problem, Problems};
@@ -200,6 +202,7 @@ fn check_cross_field_constraints(
         snmp::check_snmp(router, findings);
         remote_servers::check_remote_servers(authority, router, findings);
         mdns::check_mdns_relay(router, findings);
+        broadcast_relay::check_broadcast_relays(router, findings);
         vrrp::check_vrrp(router, findings);
         group::check_groups(router, findings);
         service_route::check_service_routes(authority, router, findings);

@@ -376,6 +376,12 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         | Kind::PublicKey
         | Kind::Certificate
         | Kind::CertificateKey
+        | Kind::RevocationList
+        | Kind::StaticKey
+        | Kind::TrustAnchor
+        | Kind::TimeZone
+        | Kind::Moment
+        | Kind::Period
         | Kind::MailAddress
         | Kind::AgeRecipient
         | Kind::Proposal

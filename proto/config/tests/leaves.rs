@@ -31,6 +31,9 @@ const LEAVES_SKIPPED_BY_EFFECT_TEST: &[&str] = &[
     "gateway-on-link",
     "blackhole",
     "use-learned-routes",
+    "user <name> address",
+    "link-local-address",
+    "multicast-group",
 ];
 
 fn is_description_leaf(leaf: &Leaf) -> bool {
@@ -184,6 +187,7 @@ fn leaf_affects_validated_config(
     values.any(|value| groups.iter().any(|group| changes(group, value)))
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each type")]
 fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect();
     match leaf.kind {
@@ -224,7 +228,12 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Member(_) | Kind::Condition(_) => {
             owned(&["192.0.2.99", "99", "!lan", "echo-request"])
         }
-        Kind::Certificate => owned(&["MAQwADAA"]),
+        Kind::Certificate | Kind::RevocationList => owned(&["MAQwADAA"]),
+        Kind::StaticKey => vec!["ab".repeat(256)],
+        Kind::TrustAnchor => vec![format!("example,1,13,2,{}", "ab".repeat(32))],
+        Kind::TimeZone => owned(&["Asia/Tokyo"]),
+        Kind::Moment => owned(&["2031-01-01"]),
+        Kind::Period => owned(&["sun 01:00-02:00"]),
         Kind::CertificateKey => owned(&["MAMCAQE="]),
         Kind::Proposal => owned(&["aes128-sha256-ecp256"]),
         Kind::HostName | Kind::AddressOrHostName => owned(&["other.example"]),

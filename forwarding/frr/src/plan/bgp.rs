@@ -32,6 +32,16 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
                 .map(|it| line("maximum-prefix").with_trailing_value(&it)),
         );
         family.extend(neighbor.next_hop_self.then(|| line("next-hop-self")));
+        family.extend(
+            neighbor
+                .weight
+                .map(|it| line("weight").with_trailing_value(&it.to_string())),
+        );
+        family.extend(
+            neighbor
+                .removes_private_as
+                .then(|| line("remove-private-AS all")),
+        );
         family.push(line("activate"));
     }
     for (name, inner) in ["ipv4", "ipv6"].into_iter().zip(families) {

@@ -100,19 +100,22 @@ impl<'a> RouteMap<'a> {
     fn statement_stanzas(&self, name: &str, statement: &PolicyStatement) -> Vec<Stanza> {
         let ip = ip_keyword(self.neighbor);
         let list = format!("{name}-{}", statement.sequence);
-        let prefixes = statement.prefixes_with_max_len.iter();
+        let prefixes = statement.prefixes_with_lengths.iter();
         let prefixes =
             prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
-        let entries = prefixes.zip(1_u32..).map(|((prefix, up_to), number)| {
-            let line = format!("{ip} prefix-list {list} seq {number} permit {prefix}");
-            if *up_to > prefix.prefix_len() {
-                Stanza::line(format!("{line} le {up_to}"))
-            } else {
-                Stanza::line(line)
-            }
+        let entries = prefixes.zip(1_u32..).map(|((prefix, lengths), number)| {
+            let bound = |word, length: u8| {
+                Some(length)
+                    .filter(|it| *it > prefix.prefix_len())
+                    .map_or_default(|it| format!(" {word} {it}"))
+            };
+            let (from, up_to) = (bound("ge", *lengths.start()), bound("le", *lengths.end()));
+            Stanza::line(format!(
+                "{ip} prefix-list {list} seq {number} permit {prefix}{from}{up_to}"
+            ))
         });
         let mut text: Vec<_> = entries.collect();
-        if text.is_empty() && !statement.prefixes_with_max_len.is_empty() {
+        if text.is_empty() && !statement.prefixes_with_lengths.is_empty() {
             return text;
         }
         let condition =
@@ -131,6 +134,15 @@ impl<'a> RouteMap<'a> {
         if !statement.added_communities.is_empty() {
             let added = statement.added_communities.join(" ");
             clauses.push(format!("set community {added} additive"));
+        }
+        clauses.extend(statement.weight.map(|it| format!("set weight {it}")));
+        if !statement.removed_systems.is_empty() {
+            let removed: Vec<_> = statement
+                .removed_systems
+                .iter()
+                .map(u32::to_string)
+                .collect();
+            clauses.push(format!("set as-path exclude {}", removed.join(" ")));
         }
         let head = match statement.permission {
             Permission::Allow => format!("{name} permit {}", statement.sequence),

@@ -45,6 +45,8 @@ pub struct FirewallRule {
     pub marking: Marking,
     /// What the rule's destination and destination port name.
     pub named: NamedDestinations,
+    /// Whether the rule names the router as a source.
+    pub is_for_router: bool,
 }
 
 /// What the destination conditions of a rule name, which their compiled form does not show.
@@ -86,6 +88,7 @@ pub struct Firewall {
     rules: Vec<FirewallRule>,
     index: RuleIndex,
     has_markings: bool,
+    has_rules_for_router: bool,
 }
 
 impl Action {
@@ -123,6 +126,7 @@ impl FirewallRule {
             new_session_rate_limit: None,
             marking: Marking::default(),
             named: NamedDestinations::default(),
+            is_for_router: false,
         }
     }
 
@@ -151,6 +155,7 @@ impl Firewall {
         let index = RuleIndex::new(rules.iter().map(|it| &it.conditions));
         let has_markings = rules.iter().any(|it| it.marking != Marking::default());
         Self {
+            has_rules_for_router: rules.iter().any(|it| it.is_for_router),
             rules,
             index,
             has_markings,
@@ -160,6 +165,17 @@ impl Firewall {
     /// Whether any rule sets a priority or a DSCP.
     pub const fn has_markings(&self) -> bool {
         self.has_markings
+    }
+
+    /// Whether any rule names the router as a source.
+    pub const fn has_rules_for_router(&self) -> bool {
+        self.has_rules_for_router
+    }
+
+    /// The first rule that names the router as a source, and decides `flow`.
+    pub fn first_match_for_router(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
+        self.find(flow, None, |it| it.is_for_router && !it.is_rate_limit())
+            .map(|(_, rule)| rule)
     }
 
     /// The rules in order of evaluation.

@@ -2,7 +2,7 @@
 //!
 //! A local service sends from an internal address, and is translated like a host. Its replies match the session before
 //! any port forward, and no host's session can have the same port towards the same server. The service's kernel
-//! filters what it does not expect. Firewall rules apply only to the flows of the nodes' Linux.
+//! filters what it does not expect.
 //!
 //! A standby opens no sessions. It sends from an address of its own with the port unchanged, which is safe because it
 //! forwards nothing.

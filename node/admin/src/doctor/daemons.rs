@@ -38,25 +38,17 @@ pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
 
 pub(super) fn check_vpn_programs(site: &MachineConfig, check: &mut Check<'_>) {
     let tunnels = site.router.iter().flat_map(|it| &it.tunnels);
-    let (ipsec, wireguard): (Vec<_>, Vec<_>) = tunnels
-        .filter(|it| it.is_enabled)
-        .partition(|it| it.ipsec().is_some());
-    if ipsec.is_empty() && wireguard.is_empty() {
-        return check.skip("no tunnel is configured");
+    let mut protocols = std::collections::BTreeSet::new();
+    for first in tunnels.filter(|it| it.is_enabled && protocols.insert(it.protocol_name())) {
+        if let Some(fault) = tunnel::missing_program(first) {
+            check.error(
+                format!("tunnel {} cannot start", first.name),
+                fault.to_string(),
+            );
+        }
     }
-    let faults = [
-        wireguard
-            .first()
-            .and_then(|it| Some((it, tunnel::wireguard::missing_program()?))),
-        ipsec
-            .first()
-            .and_then(|it| Some((it, tunnel::ipsec::missing_program()?))),
-    ];
-    for (first, fault) in faults.into_iter().flatten() {
-        check.error(
-            format!("tunnel {} cannot start", first.name),
-            fault.to_string(),
-        );
+    if protocols.is_empty() {
+        return check.skip("no tunnel is configured");
     }
     check.ok_if_no_finding("the VPN programs are installed");
 }

@@ -27,8 +27,16 @@ const MAX_CONNECTIONS: usize = 150;
 /// The number of concurrent TCP connections of dnsmasq before 2.90, which has no option to change it.
 const DNSMASQ_DEFAULT_MAX_CONNECTIONS: usize = 20;
 const OPTION_SUPPORT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The DS records of the root's keys of 2017 and 2024. Debian 12's file lacks the second one.
+const ROOT_TRUST_ANCHORS: [&str; 2] = [
+    ".,20326,8,2,E06D44B80B8F1D39A95C0B0D7C65D08458E880409BBC683457104237C7F8EC8D",
+    ".,38696,8,2,683D2D0ACB8C9B712A1948B27F741219298D0A450D612C483AF444A4C0FB2B16",
+];
+
 /// The beginnings of the messages of normal operation. dnsmasq writes no severity to its standard error.
-const NON_WARNING_LOG_PREFIXES: [&str; 8] = [
+const NON_WARNING_LOG_PREFIXES: [&str; 10] = [
+    "DNSSEC validation enabled",
+    "configured with trust anchor",
     "started, ",
     "compile time options",
     "using ",
@@ -102,6 +110,27 @@ pub(super) fn configuration(plan: &Plan) -> Option<Configuration> {
     let local = implied.map(|it| (it, &DnsDomain::Local));
     for (name, domain) in names.domains.iter().chain(local) {
         servers.extend(domain_lines(name, domain));
+    }
+    if names.validates_dnssec {
+        let has_own_root = names.trust_anchors.iter().any(|it| it.starts_with(".,"));
+        let root = ROOT_TRUST_ANCHORS.into_iter().filter(|_| !has_own_root);
+        options.push("dnssec".to_owned());
+        options.extend(
+            root.chain(names.trust_anchors.iter().map(String::as_str))
+                .map(|it| format!("trust-anchor={it}")),
+        );
+        // dnsmasq does not validate the answers for a domain that has its own servers.
+        let is_upstream = |it: &&String| {
+            names.longest_matching_domain(it).is_none()
+                && !names.records.contains_key(*it)
+                && !plan.is_in_implied_local_domain(it)
+        };
+        for domain in plan.time_server_domains.iter().filter(is_upstream) {
+            servers.extend(domain_lines(
+                domain,
+                &DnsDomain::Servers(plan.resolvers.clone()),
+            ));
+        }
     }
     for (name, records) in &names.records {
         let is_address = |it: &&DnsRecord| matches!(it, DnsRecord::Address(_));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use hickory_proto::op::Query;
@@ -13,8 +13,11 @@ use nix::sys::stat::{Mode, umask};
 use rtnetlink::{LinkUnspec, LinkVeth, RouteMessageBuilder};
 use runtime::daemon::{Namespace, mount_tmpfs};
 use runtime::{Clock, watch};
-use tokio::net::UdpSocket;
-use types::MacAddr;
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::task::JoinSet;
+use types::{Endpoint, FlowKey, MacAddr, Protocol};
+
+use super::{tcp, tls};
 
 use crate::dns_message::{DNS_PORT, build_query, health_check_question};
 use crate::network::{DnsNetwork, DnsmasqPacketPort};
@@ -25,6 +28,9 @@ use crate::traffic::DnsTrafficFilter;
 pub(super) const HOSTS_DIRECTORY: &str = "/run/dnsmasq";
 /// The hosts file with the names of DHCP clients.
 pub(super) const LEASES_PATH: &str = "/run/dnsmasq/leases";
+/// The port that stands for TCP port 53 in dnsmasq's namespace. No packet from outside can have it.
+pub const SCREEN_PORT: u16 = 54;
+
 /// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
 const VETH_MTU: u32 = 1_280;
 /// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
@@ -39,7 +45,7 @@ pub fn query_source_address(resolver: IpAddr) -> IpAddr {
 }
 
 pub(super) struct DnsmasqLink<P> {
-    pub(super) namespace: Namespace,
+    pub(super) namespace: Arc<Namespace>,
     pub(super) addresses: BTreeSet<IpAddr>,
     pub(super) port: P,
     netlink: Connection,
@@ -48,6 +54,12 @@ pub(super) struct DnsmasqLink<P> {
     health_socket: UdpSocket,
     /// The sockets of the most recent upstream resolver probes, grouped by check, newest first.
     probe_sockets: VecDeque<Vec<UdpSocket>>,
+    client_listener: TcpListener,
+    client_connections: JoinSet<io::Result<()>>,
+    tls_sockets: Arc<tls::Sockets>,
+    /// The relay to the servers that are reached by TLS, and its settings.
+    tls_relay: (JoinSet<()>, tls::Settings),
+    pub(super) tls_error: watch::Sender<Option<String>>,
 }
 
 impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
@@ -79,8 +91,19 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
         let health_socket = bind_in_namespace(&namespace, Ipv4Addr::LOCALHOST.into()).await?;
         let open_port = move || network.open(outer, plan, previous_port);
         let port = namespace.run(open_port).await?;
+        let listen = || {
+            let listener = std::net::TcpListener::bind(&wildcard_addresses(SCREEN_PORT)[..])?;
+            listener.set_nonblocking(true)?;
+            Ok((TcpListener::from_std(listener)?, tls::Sockets::bind()?))
+        };
+        let (client_listener, tls_sockets) = namespace.run(listen).await?;
         Ok(Self {
-            namespace,
+            client_listener,
+            client_connections: JoinSet::new(),
+            tls_sockets: Arc::new(tls_sockets),
+            tls_relay: Default::default(),
+            tls_error: watch::Sender::default(),
+            namespace: Arc::new(namespace),
             addresses: BTreeSet::new(),
             port,
             netlink,
@@ -123,6 +146,22 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
         Ok(())
     }
 
+    /// Restarts the relay to the servers that are reached by TLS, if they have changed.
+    pub(super) fn update_tls_relay(&mut self, plan: &Plan) {
+        let settings = tls::settings_of(plan);
+        if settings != self.tls_relay.1 {
+            self.tls_relay = (JoinSet::new(), settings.clone());
+            self.tls_error.send(None);
+            let (sockets, namespace) = (Arc::clone(&self.tls_sockets), Arc::clone(&self.namespace));
+            self.tls_relay.0.spawn(tls::relay(
+                settings,
+                sockets,
+                namespace,
+                self.tls_error.clone(),
+            ));
+        }
+    }
+
     /// Discards the answers to all earlier health checks.
     pub(super) async fn replace_health_socket(&mut self) -> io::Result<()> {
         self.health_socket = bind_in_namespace(&self.namespace, Ipv4Addr::LOCALHOST.into()).await?;
@@ -143,9 +182,23 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
         clock: Clock,
     ) -> io::Result<()> {
         let mut id = [0; 2];
-        tokio::select! {
-            error = self.port.forward(traffic, clock) => Err(error),
-            received = self.health_socket.recv(&mut id) => received.map(drop),
+        loop {
+            let (client, from) = tokio::select! {
+                error = self.port.forward(traffic, clock) => return Err(error),
+                received = self.health_socket.recv(&mut id) => return received.map(drop),
+                Some(_) = self.client_connections.join_next() => continue,
+                Ok(accepted) = self.client_listener.accept() => accepted,
+            };
+            let key = FlowKey {
+                src: Endpoint::new(from.ip().to_canonical(), from.port()),
+                dst: Endpoint::new(client.local_addr()?.ip().to_canonical(), DNS_PORT),
+                protocol: Protocol::TCP,
+            };
+            if let Some(interface) = traffic.interface_of_connection(&key) {
+                let (namespace, screen) = (Arc::clone(&self.namespace), traffic.screen.subscribe());
+                self.client_connections
+                    .spawn(tcp::relay_connection(client, interface, namespace, screen));
+            }
         }
     }
 
@@ -175,4 +228,28 @@ async fn bind_in_namespace(namespace: &Namespace, address: IpAddr) -> io::Result
     let socket = namespace.run(bind).await?;
     socket.set_nonblocking(true)?;
     UdpSocket::from_std(socket)
+}
+
+/// The addresses to try for a socket of both IP versions. The second one is for a kernel without IPv6.
+pub(super) fn wildcard_addresses(port: u16) -> [SocketAddr; 2] {
+    [
+        (Ipv6Addr::UNSPECIFIED, port).into(),
+        (Ipv4Addr::UNSPECIFIED, port).into(),
+    ]
+}
+
+pub(super) async fn connect_in_namespace(
+    namespace: &Namespace,
+    source: IpAddr,
+    server: SocketAddr,
+) -> io::Result<TcpStream> {
+    let socket = namespace
+        .run(if source.is_ipv4() {
+            TcpSocket::new_v4
+        } else {
+            TcpSocket::new_v6
+        })
+        .await?;
+    socket.bind((source, 0).into())?;
+    socket.connect(server).await
 }

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use types::{FlowKey, Host, Instant, PacketSender, SenderSlotQuotas};
+use types::{FlowKey, Giid, Host, Instant, PacketSender, SenderSlotQuotas};
 use wire::{IpPacket, Payload};
 
 use super::{GeneratedFrame, tcp_reset_for};
@@ -59,6 +59,10 @@ impl Connections {
 
     pub(super) fn len(&self) -> usize {
         self.open.len()
+    }
+
+    pub(super) fn interface_of(&self, key: &FlowKey) -> Option<Giid> {
+        Some(self.open.get(key)?.sender.interface)
     }
 
     pub(super) fn is_any_in_use(&self, now: Instant) -> bool {

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use types::{Endpoint, Host, Instant, PacketSender, SenderSlotQuotas};
+use types::{Endpoint, Giid, Host, Instant, PacketSender, SenderSlotQuotas};
 
 use crate::dns_message::Summary;
 
@@ -144,19 +144,21 @@ impl PendingQueries {
         ForwardDecision::Allowed(waiting.first().map_or(0, |it| it.position))
     }
 
-    /// Removes the query of `client` that `answer` belongs to. Returns its position, and whether it was forwarded.
+    /// Removes the query of `client` that `answer` belongs to. Returns its position, whether it was forwarded, and its
+    /// interface.
     pub(super) fn remove_answered_query(
         &mut self,
         answer: &Summary,
         client: Endpoint,
-    ) -> Option<(u64, bool)> {
+    ) -> Option<(u64, bool, Giid)> {
         let question = self.hasher.hash_one(&answer.question);
         let Entry::Occupied(mut entry) = self.by_question.entry(question) else {
             return None;
         };
         let is_answered = |it: &PendingQuery| (it.client, it.id) == (client, answer.metadata.id);
         let first = entry.get().iter().find(|it| is_answered(it))?;
-        let (position, is_forwarded) = (first.position, first.is_forwarded);
+        let (position, is_forwarded, interface) =
+            (first.position, first.is_forwarded, first.sender.interface);
         // A forwarded query and its retransmissions get one answer. The cache answers each of them.
         let is_done =
             |it: &mut PendingQuery| is_answered(it) && (is_forwarded || it.position == position);
@@ -166,7 +168,7 @@ impl PendingQueries {
         if entry.get().is_empty() {
             entry.remove();
         }
-        Some((position, is_forwarded))
+        Some((position, is_forwarded, interface))
     }
 
     pub(super) fn schedule_repeat_of_all(&mut self) {

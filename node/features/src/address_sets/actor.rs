@@ -162,8 +162,7 @@ impl AddressSetActor {
     async fn merge_and_publish(&mut self) {
         let (state, old) = (self.published.state.get(), self.published.merged.get());
         let (fetched, before) = (state.fetched_addresses(), self.published.fetched.get());
-        let mut pairs = fetched.values().zip(before.values());
-        if !fetched.keys().eq(before.keys()) || !pairs.all(|(new, old)| Arc::ptr_eq(new, old)) {
+        if !plan::fetched::are_same(&fetched, &before) {
             self.published.fetched.send(fetched);
             self.earliest_merge_at = self.ctx.clock.now() + MIN_SET_UPDATE_INTERVAL;
         }

@@ -1,4 +1,4 @@
-//! Downloads and parses an address list over HTTP or HTTPS.
+//! Downloads and parses a list of addresses or domains over HTTP or HTTPS.
 
 use std::time::Duration;
 
@@ -24,14 +24,18 @@ enum DownloadResponse {
     Redirect(String),
 }
 
-/// Downloads the address list at `url`, following redirects. Errors name only the server, because a URL may contain a
+/// Downloads the list at `url`, following redirects. Errors name only the server, because a URL may contain a
 /// secret.
-pub(super) async fn download_list(resolver: &Resolver, url: &str) -> Result<Vec<Range>> {
+pub(super) async fn download_list(
+    resolver: &Resolver,
+    url: &str,
+    has_domains: bool,
+) -> Result<Vec<Range>> {
     let mut uri: Uri = url.parse().context("invalid URL")?;
     let follow = async {
         for _ in 0..=MAX_REDIRECTS {
             let host = uri.host().unwrap_or_default().to_owned();
-            let response = Box::pin(connect_and_get(resolver, &uri)).await;
+            let response = Box::pin(connect_and_get(resolver, &uri, has_domains)).await;
             match response.context(host)? {
                 DownloadResponse::AddressList(ranges) => return Ok(ranges),
                 DownloadResponse::Redirect(location) => uri = resolve_redirect(&uri, &location)?,
@@ -70,10 +74,14 @@ fn resolve_redirect(base: &Uri, location: &str) -> Result<Uri> {
     }
 }
 
-async fn connect_and_get(resolver: &Resolver, uri: &Uri) -> Result<DownloadResponse> {
+async fn connect_and_get(
+    resolver: &Resolver,
+    uri: &Uri,
+    has_domains: bool,
+) -> Result<DownloadResponse> {
     let (response, _connection) =
         with_idle_timeout(remote::http::open(resolver, &[], get_request(uri)?)).await??;
-    read_response(response, uri.host().unwrap_or_default()).await
+    read_response(response, uri.host().unwrap_or_default(), has_domains).await
 }
 
 fn get_request(uri: &Uri) -> Result<Request<Bytes>> {
@@ -83,7 +91,11 @@ fn get_request(uri: &Uri) -> Result<Request<Bytes>> {
     Ok(request.body(Bytes::new())?)
 }
 
-async fn read_response(response: Response<Incoming>, host: &str) -> Result<DownloadResponse> {
+async fn read_response(
+    response: Response<Incoming>,
+    host: &str,
+    has_domains: bool,
+) -> Result<DownloadResponse> {
     let status = response.status();
     if let Some(location) = response.headers().get(header::LOCATION)
         && status.is_redirection()
@@ -91,7 +103,11 @@ async fn read_response(response: Response<Incoming>, host: &str) -> Result<Downl
         return Ok(DownloadResponse::Redirect(location.to_str()?.to_owned()));
     }
     ensure!(status == StatusCode::OK, "HTTP status {status}");
-    let ranges = read_address_list(response, host).await?;
+    let ranges = if has_domains {
+        read_domain_list(response.into_body(), host).await?
+    } else {
+        read_address_list(response, host).await?
+    };
     Ok(DownloadResponse::AddressList(ranges))
 }
 
@@ -114,6 +130,29 @@ async fn read_address_list(response: Response<Incoming>, host: &str) -> Result<V
         tracing::warn!(host, skipped, "a downloaded list has invalid lines");
     }
     Ok(ranges)
+}
+
+async fn read_domain_list(mut body: Incoming, host: &str) -> Result<Vec<Range>> {
+    ensure!(
+        body.size_hint().lower() <= MAX_LIST_BYTES,
+        ListError::TooLarge
+    );
+    let mut bytes = Vec::new();
+    while let Some(frame) = with_idle_timeout(body.frame()).await? {
+        bytes.extend_from_slice(
+            frame
+                .context("the list is truncated")?
+                .data_ref()
+                .map_or(&[], |it| it),
+        );
+        ensure!(bytes.len() as u64 <= MAX_LIST_BYTES, ListError::TooLarge);
+    }
+    let parse = move || config::fetched::names::parse_names(&config::text_file::decode(&bytes));
+    let (keys, skipped) = tokio::task::spawn_blocking(parse).await??;
+    if skipped > 0 {
+        tracing::warn!(host, skipped, "a downloaded list has invalid lines");
+    }
+    Ok(keys.into_iter().map(|it| (it, it)).collect())
 }
 
 async fn with_idle_timeout<T>(step: impl Future<Output = T>) -> Result<T> {
@@ -173,7 +212,7 @@ mod tests {
             let get = async {
                 let (response, _connection) =
                     remote::http::send_on(client, get_request(&uri)?).await?;
-                read_response(response, "a.example").await
+                read_response(response, "a.example", false).await
             };
             match tokio::join!(get, serve).0 {
                 Ok(reply) => assert!(

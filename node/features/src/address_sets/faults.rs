@@ -90,8 +90,42 @@ fn add_faults(state: &AddressSetState, now: Instant, report: &mut ServiceHealthR
             add(FaultImpact::Shared, AlarmKind::AddressSetDiffers, what);
         }
     }
+    add_block_list_faults(state, now, report);
     if let Some(message) = state.file_error.clone() {
         report.add(FaultImpact::Warning, AlarmKind::AddressSetFile, "", message);
+    }
+}
+
+fn add_block_list_faults(state: &AddressSetState, now: Instant, report: &mut ServiceHealthReport) {
+    for key in state.source_settings.keys() {
+        let SourceKey::BlockList(name) = key else {
+            continue;
+        };
+        let mut add = |impact, kind, what: &str| {
+            report.add(impact, kind, name, format!("{key}: {what}"));
+        };
+        if let Some(error) = state.fetch_error(key) {
+            add(
+                FaultImpact::Warning,
+                AlarmKind::AddressSetFetchFailed,
+                error,
+            );
+        }
+        let differs = state.differs_from_peer_since.get(key);
+        if !state.copies.contains_key(key) {
+            add(
+                FaultImpact::Shared,
+                AlarmKind::AddressSetMissing,
+                "it has not been downloaded, and blocks only its typed domains",
+            );
+        } else if differs.is_some_and(|since| now.saturating_since(*since) >= MAX_REPLICATION_DELAY)
+        {
+            add(
+                FaultImpact::Shared,
+                AlarmKind::AddressSetDiffers,
+                "the nodes have different copies",
+            );
+        }
     }
 }
 

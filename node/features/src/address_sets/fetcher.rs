@@ -79,9 +79,11 @@ fn run_fetcher_thread(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let servers = Vec::new();
         let fetcher = Fetcher {
-            resolver: Resolver { link, servers },
+            resolver: Resolver {
+                link,
+                servers: Vec::new(),
+            },
             state,
             actor_mailbox,
             clock,
@@ -132,7 +134,7 @@ impl Fetcher {
         let (mut retry, mut expiries) = (RETRY_DELAY_RANGE.0, AddressExpiries::default());
         loop {
             let result = match &key {
-                SourceKey::List(_) => {
+                SourceKey::List(_) | SourceKey::BlockList(_) => {
                     let result = self.fetch_list(&key, &source).await;
                     result.context("cannot download the list")
                 }
@@ -148,7 +150,9 @@ impl Fetcher {
             let _stopping = self.actor_mailbox.send(attempted).await;
             let pause = match (&result, &key) {
                 (Ok(pause), _) => *pause,
-                (Err(_), SourceKey::List(_)) => retry.min(source.refresh_interval),
+                (Err(_), SourceKey::List(_) | SourceKey::BlockList(_)) => {
+                    retry.min(source.refresh_interval)
+                }
                 (Err(_), SourceKey::Host(_)) => retry.min(DNS_LOOKUP_INTERVAL_RANGE.1 / 10),
             };
             retry = result.map_or((retry * 2).min(RETRY_DELAY_RANGE.1), |_| {
@@ -161,7 +165,12 @@ impl Fetcher {
     /// Downloads an address list and submits it to the actor. Returns the time until the next download.
     async fn fetch_list(&self, key: &SourceKey, source: &SourceSettings) -> Result<Duration> {
         let _turn = self.download_permits.acquire().await?;
-        let ranges = download_list(&self.resolver, &source.url).await?;
+        let ranges = download_list(
+            &self.resolver,
+            &source.url,
+            matches!(key, SourceKey::BlockList(_)),
+        )
+        .await?;
         let origin = self.new_fetch_info(&source.url);
         let build = move || FetchedAddressList::new(origin, ranges.into_iter().collect());
         self.submit_fetched_addresses(key, tokio::task::spawn_blocking(build).await?)

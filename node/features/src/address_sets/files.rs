@@ -17,6 +17,7 @@ use super::{AddressSetMessage, AddressSets};
 pub(super) const ADDRESS_SETS_DIRECTORY: &str = "address-sets";
 const DOWNLOADED_LISTS_DIRECTORY: &str = "lists";
 const RESOLVED_HOST_NAMES_DIRECTORY: &str = "hosts";
+const BLOCK_LISTS_DIRECTORY: &str = "domains";
 const TEMPORARY_FILE_NAME: &str = "new";
 /// The maximum size of a stored address list file; the largest valid list is smaller.
 const MAX_FILE_BYTES: u64 = 80 << 20;
@@ -29,6 +30,7 @@ fn address_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
     match key {
         SourceKey::List(set) => directory.join(DOWNLOADED_LISTS_DIRECTORY).join(set),
         SourceKey::Host(name) => directory.join(RESOLVED_HOST_NAMES_DIRECTORY).join(name),
+        SourceKey::BlockList(name) => directory.join(BLOCK_LISTS_DIRECTORY).join(name),
     }
 }
 
@@ -160,8 +162,12 @@ fn sync_address_files(
     }
     // The file of a renamed set must outlast the write of its successor.
     let used: BTreeSet<_> = copies.keys().map(path_of).collect();
-    let folders = [DOWNLOADED_LISTS_DIRECTORY, RESOLVED_HOST_NAMES_DIRECTORY]
-        .map(|it| fs::read_dir(directory.join(it)));
+    let folders = [
+        DOWNLOADED_LISTS_DIRECTORY,
+        RESOLVED_HOST_NAMES_DIRECTORY,
+        BLOCK_LISTS_DIRECTORY,
+    ]
+    .map(|it| fs::read_dir(directory.join(it)));
     for file in folders.into_iter().flatten().flatten().flatten() {
         if !used.contains(&file.path()) {
             let _never_read_again = fs::remove_file(file.path());

@@ -24,6 +24,8 @@ pub(super) enum SourceKey {
     List(String),
     /// A host name to resolve, which several address-sets may share.
     Host(String),
+    /// The downloaded domains of the DNS block list with this name, each as a range of one key.
+    BlockList(String),
 }
 
 impl fmt::Display for SourceKey {
@@ -31,6 +33,7 @@ impl fmt::Display for SourceKey {
         match self {
             Self::List(set) => write!(f, "the list of address-set {set}"),
             Self::Host(name) => write!(f, "host-name {name}"),
+            Self::BlockList(name) => write!(f, "dns block-list {name}"),
         }
     }
 }
@@ -96,6 +99,8 @@ pub(super) type SourcesBySet = BTreeMap<Name, Vec<SourceKey>>;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct AddressSetState {
+    /// The name of this node's router.
+    pub(super) router: String,
     pub(super) sources_by_set: SourcesBySet,
     pub(super) source_settings: BTreeMap<SourceKey, SourceSettings>,
     pub(super) resolvers: Vec<IpAddr>,
@@ -134,11 +139,25 @@ impl AddressSetState {
             sets.insert(set, vec![key.clone()]);
             sources.insert(key, SourceSettings::default());
         }
+        for list in valid
+            .router(&self.router)
+            .iter()
+            .flat_map(|it| &it.dns.block_lists)
+        {
+            let settings = list.url.clone().map(|url| SourceSettings {
+                url,
+                refresh_interval: list.refresh_interval,
+            });
+            sources.extend(settings.map(|it| (SourceKey::BlockList(list.name.to_string()), it)));
+        }
         let before = self.copies.clone();
         for (key, source) in sources.iter().filter(|(_, it)| !it.url.is_empty()) {
             let is_from_url = |it: &&FetchedAddressList| it.fetch_info.url == source.url;
             let own = before.get(key).filter(is_from_url);
-            if let Some(copy) = own.or_else(|| before.values().find(is_from_url)) {
+            let same_kind = before
+                .iter()
+                .filter(|it| std::mem::discriminant(it.0) == std::mem::discriminant(key));
+            if let Some(copy) = own.or_else(|| same_kind.map(|it| it.1).find(is_from_url)) {
                 self.copies.insert(key.clone(), copy.clone());
             }
         }
@@ -161,6 +180,7 @@ impl AddressSetState {
                     fetched::url_key(&copy.fetch_info.url),
                 ],
                 SourceKey::Host(name) => vec![fetched::host_name_key(name)],
+                SourceKey::BlockList(name) => vec![fetched::block_list_key(name)],
             };
             keys.into_iter().map(|it| (it, Arc::clone(&copy.ranges)))
         });

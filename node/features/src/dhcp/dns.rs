@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::dhcp::{
-    DnsNetwork, DnsTrafficFilter, DnsmasqPacketPort, GeneratedFrame, Plan, query_source_address,
+    DnsNetwork, DnsTrafficFilter, DnsmasqPacketPort, GeneratedFrame, Plan, SCREEN_PORT,
+    TLS_RELAY_PORT, query_source_address,
 };
 use forwarding::io::port::{BATCH_SIZE, Offload};
 use forwarding::{
@@ -15,7 +16,7 @@ use forwarding::{
     flow_of,
 };
 use runtime::{Clock, watch};
-use types::{DropReason, Endpoint, Giid, Instant, MacAddr};
+use types::{DropReason, Endpoint, Giid, Instant, MacAddr, Protocol};
 use wire::{Frame, Payload, rewrite};
 
 const DNS_PORT: u16 = 53;
@@ -84,10 +85,18 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
             self.send_generated(traffic, now);
             let paused_until = traffic.input_paused_until(now);
             let deadlines = [paused_until, traffic.next_repeat_at()];
+            let plan = self.plan.get();
+            let mut returned = Vec::new();
             let send = |frame: &mut [u8], offload| {
-                if traffic.admit_frame_from_dnsmasq(frame, clock.now()) {
-                    self.punt
-                        .send_with_nat_session(DNS_FLOW_ORIGIN, frame, offload);
+                restore_dns_port(frame, offload);
+                if !traffic.admit_frame_from_dnsmasq(frame, clock.now()) {
+                    return;
+                }
+                match turn_around_for_tls(frame, &plan) {
+                    Some(turned) => returned.push((turned, offload)),
+                    None => self
+                        .punt
+                        .send_with_nat_session(DNS_FLOW_ORIGIN, frame, offload),
                 }
             };
             // Cancel safe: a frame is taken only when its branch wins.
@@ -102,6 +111,14 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
                     if let Err(error) = received {
                         return error;
                     }
+                }
+            }
+            for ((frame, is_answer), offload) in returned {
+                if !is_answer
+                    || traffic.admit_frame_to_dnsmasq(Giid::LOCALLY_ORIGINATED, &frame, clock.now())
+                        == Ok(true)
+                {
+                    self.socket.send(&frame, offload);
                 }
             }
             if now >= yield_at {
@@ -144,7 +161,10 @@ impl DnsmasqPacketRelay {
         match rewritten
             .and_then(|()| traffic.admit_frame_to_dnsmasq(punted.interface, &punted.frame, now))
         {
-            Ok(true) => self.socket.queue(&punted.frame, punted.offload),
+            Ok(true) => {
+                redirect_to_screen(&mut punted.frame);
+                self.socket.queue(&punted.frame, punted.offload);
+            }
             Ok(false) => {}
             Err(reason) => self.punt.count_drop(reason),
         }
@@ -157,7 +177,10 @@ impl DnsmasqPacketRelay {
                     self.punt
                         .send_with_nat_session(DNS_FLOW_ORIGIN, &frame, Offload::None);
                 }
-                GeneratedFrame::ToDnsmasq(frame) => self.socket.send(&frame, Offload::None),
+                GeneratedFrame::ToDnsmasq(mut frame) => {
+                    redirect_to_screen(&mut frame);
+                    self.socket.send(&frame, Offload::None);
+                }
             }
         }
     }
@@ -176,6 +199,9 @@ fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>, servers: BTreeSe
                 && addresses.contains(&ip.dst))
             .into(),
             Some((DNS_PORT, 1024..)) if servers.contains(&ip.src) => UPSTREAM_ANSWER_PUNT_VERDICT,
+            Some((port, 1024..)) if plan.tls_port_of(ip.src) == Some(port) => {
+                UPSTREAM_ANSWER_PUNT_VERDICT
+            }
             Some(_) | None => PuntVerdict::Ignore,
         }
     });
@@ -194,4 +220,84 @@ fn rewrite_frame_for_dnsmasq(frame: &mut [u8]) -> Option<()> {
     }
     rewrite::set_macs(frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
     Some(())
+}
+
+fn parse_ip(frame: &[u8]) -> Option<wire::IpPacket> {
+    let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
+        return None;
+    };
+    Some(ip)
+}
+
+/// Sends a client's TCP segment to the screen instead of dnsmasq.
+fn redirect_to_screen(frame: &mut [u8]) {
+    if let Some(
+        ip @ wire::IpPacket {
+            payload: Payload::Tcp {
+                dst_port: DNS_PORT, ..
+            },
+            ..
+        },
+    ) = parse_ip(frame)
+    {
+        let _was_parsed = rewrite::translate(
+            frame,
+            &ip,
+            flow_of(&ip).src,
+            Endpoint::new(ip.dst, SCREEN_PORT),
+        );
+    }
+}
+
+/// Reverses [`redirect_to_screen`].
+fn restore_dns_port(frame: &mut [u8], offload: Offload) {
+    let Some(
+        ip @ wire::IpPacket {
+            payload:
+                Payload::Tcp {
+                    src_port: SCREEN_PORT,
+                    ..
+                },
+            ..
+        },
+    ) = parse_ip(frame)
+    else {
+        return;
+    };
+    if offload == Offload::None {
+        let _was_parsed = rewrite::translate(
+            frame,
+            &ip,
+            Endpoint::new(ip.src, DNS_PORT),
+            flow_of(&ip).dst,
+        );
+    } else if let Some(port) = frame
+        .get_mut(ip.layout.l4_offset..)
+        .and_then(<[u8]>::first_chunk_mut)
+    {
+        // An unfinished checksum does not cover the ports.
+        *port = DNS_PORT.to_be_bytes();
+    }
+}
+
+/// Turns a packet for a server that is reached by TLS into one from that server: dnsmasq's query goes to the TLS relay,
+/// and the relay's answer to dnsmasq. Returns the frame, and whether it is an answer.
+fn turn_around_for_tls(frame: &[u8], plan: &Plan) -> Option<(Vec<u8>, bool)> {
+    let ip = parse_ip(frame).filter(|it| matches!(it.protocol, Protocol::TCP | Protocol::UDP))?;
+    let flow = flow_of(&ip);
+    let is_answer = flow.src.port == TLS_RELAY_PORT;
+    let (from, to) = match flow.dst.port {
+        port if is_answer => (DNS_PORT, port),
+        DNS_PORT if plan.tls_port_of(ip.dst).is_some() => (flow.src.port, TLS_RELAY_PORT),
+        _ => return None,
+    };
+    let mut frame = frame.to_vec();
+    let _was_parsed = rewrite::translate(
+        &mut frame,
+        &ip,
+        Endpoint::new(ip.dst, from),
+        Endpoint::new(query_source_address(ip.dst), to),
+    );
+    rewrite::set_macs(&mut frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
+    Some((frame, is_answer))
 }

@@ -111,10 +111,12 @@ fn dns_stats(feature: &Dhcp) -> Vec<Stat> {
     let values = [
         (DnsMetric::AnswersFailed, dns.failed_answers),
         (DnsMetric::AnswersLocal, dns.local_answers),
+        (DnsMetric::AnswersRebinding, dns.rebinding_answers),
         (DnsMetric::AnswersTotal, dns.answers),
         (DnsMetric::ConnectionsOpen, dns.open_connections),
         (DnsMetric::ConnectionsTotal, dns.accepted_tcp_connections),
         (DnsMetric::DaemonFailures, dns.daemon_failures),
+        (DnsMetric::QueriesBlocked, dns.blocked_queries),
         (DnsMetric::QueriesForwarded, dns.forwarded_queries),
         (DnsMetric::QueriesPending, dns.pending_queries),
         (DnsMetric::QueriesTotal, dns.queries),

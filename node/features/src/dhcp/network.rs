@@ -52,6 +52,13 @@ impl Network for DhcpDataPlane {
         let plan = located.map(|(router, node)| {
             let mut plan = Plan::new(router, node, last_resolvers);
             sort_leased_resolvers(&mut plan, node, &topology.plan);
+            for list in &router.dns.block_lists {
+                let domains = running
+                    .fetched_addresses
+                    .get(&plan::fetched::block_list_key(list.name.as_str()));
+                plan.downloaded_domains
+                    .extend(domains.map(|it| (list.name.clone(), Arc::clone(it))));
+            }
             for giid in plan.clients.keys() {
                 let rules = topology.plan.policy.nat().interface(*giid);
                 let conflicts = rules.map(|it| (*giid, it.dhcp_provider_conflicts.clone()));

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use remote::dns::{connect_tls, is_query_within, read_message, write_message};
 use remote::{Network, Path};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::UdpSocket;
 
 use super::Link;
 
@@ -120,6 +120,20 @@ impl Resolver {
         parse: impl Fn(&[u8]) -> Option<T>,
     ) -> Result<T> {
         let path = self.link.path_through_router(server).await?;
+        let valid = self.link.context.valid_config();
+        if let Some(router) = valid.router(&self.link.context.identity.router)
+            && let Some(tls) = router
+                .dns
+                .tls_servers
+                .iter()
+                .find(|it| it.address == server)
+        {
+            let is_for_time = is_query_within(query, &router.time_server_domains());
+            let mut stream =
+                Box::pin(connect_tls(tls, is_for_time, || path.connect(tls.port))).await?;
+            write_message(&mut stream, query).await?;
+            return parse(&read_message(&mut stream).await?).context("malformed response");
+        }
         if uses_tcp {
             let mut stream = path.connect(DNS_PORT).await?;
             write_message(&mut stream, query).await?;
@@ -153,18 +167,4 @@ impl Network for Resolver {
             futures::future::try_join_all(paths).await
         })
     }
-}
-
-/// Writes a DNS message with its length (RFC 1035 §4.2.2).
-pub(super) async fn write_message(stream: &mut TcpStream, message: &[u8]) -> Result<()> {
-    let len = u16::try_from(message.len())?.to_be_bytes();
-    Ok(stream
-        .write_all(&[len.as_slice(), message].concat())
-        .await?)
-}
-
-pub(super) async fn read_message(stream: &mut TcpStream) -> Result<Vec<u8>> {
-    let mut message = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut message).await?;
-    Ok(message)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::{RData, Record};
+use remote::dns::{read_message, write_message};
 use runtime::actor::{Actor, Event};
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -15,7 +16,7 @@ use types::Instant;
 
 use super::addresses::{FAMILIES, RESOLVER, Sender};
 use super::relay::StubPorts;
-use super::resolver::{MAX_DATAGRAM_BYTES, read_message, write_message};
+use super::resolver::MAX_DATAGRAM_BYTES;
 use super::{NameSource, Outbound, bind_absent_address};
 
 const MAX_OPEN_QUERIES: usize = 64;
@@ -128,6 +129,10 @@ async fn answer(outbound: &Outbound, bytes: &[u8], uses_tcp: bool) -> Result<Vec
             response.add_answers(records.filter(|it| it.record_type() == question.query_type()));
         }
         NameSource::Servers(resolver, _) => match resolver.forward(bytes, uses_tcp).await {
+            // Only TLS can return more than the client's datagram holds.
+            Ok(forwarded) if !uses_tcp && forwarded.len() > query.max_payload().into() => {
+                response.metadata.truncation = true;
+            }
             Ok(forwarded) => return Ok(forwarded),
             Err(_) => response.metadata.response_code = ResponseCode::ServFail,
         },

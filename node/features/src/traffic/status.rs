@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use config::valid::{DhcpClientIdentity, DnsRecord, NetworkInterface, Router, TunnelProtocol};
+use config::valid::{DhcpClientIdentity, DnsRecord, NetworkInterface, Router};
 use context::format::refused;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{ClientHost, ClientsReply, ShowClientsRequest};
@@ -180,15 +180,12 @@ async fn add_traffic(feature: &Traffic, all: &mut FactsByAddress) -> Vec<String>
     notes
 }
 
-/// Lists each `WireGuard` peer by name, at its first single address of each family. Its other addresses are hosts behind it.
+/// Lists each VPN peer or user by name, at its first single address of each family. Its other addresses are hosts behind it.
 fn add_vpn_user_names(router: &Router, all: &mut FactsByAddress) {
     for tunnel in &router.tunnels {
-        let TunnelProtocol::WireGuard(wireguard) = &tunnel.protocol else {
-            continue;
-        };
-        for peer in &wireguard.peers {
+        for peer in tunnel.remote_ends() {
             let hosts = peer
-                .allowed_ips
+                .prefixes
                 .iter()
                 .filter(|it| it.prefix_len() == it.max_prefix_len());
             let first = |is_ipv4| hosts.clone().find(|it| it.addr().is_ipv4() == is_ipv4);

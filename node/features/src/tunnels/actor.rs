@@ -39,7 +39,8 @@ impl TunnelsActor {
                 .with(ctx.roles.subscribe_to_changes())
                 .with(ctx.data_plane.topology_changes())
                 .with(ctx.data_plane.routing_changes())
-                .with(published.peer_records.subscribe()),
+                .with(published.peer_records.subscribe())
+                .with(published.addresses.watch()),
             instances: BTreeMap::new(),
             tasks: JoinSet::new(),
             running_tasks: BTreeSet::new(),
@@ -55,11 +56,28 @@ impl TunnelsActor {
         for tunnel in tunnels {
             let giid = tunnel.giid;
             if !self.shutdown.is_requested() && self.running_tasks.insert(giid) {
-                let (instance, task) = Instance::new(tunnel, self.ctx.clock, self.shutdown.clone());
+                let (instance, task) =
+                    Instance::new(tunnel, &self.published, self.shutdown.clone());
                 self.tasks.spawn(task.map(move |()| giid));
                 self.instances.insert(giid, instance);
             }
         }
+    }
+
+    fn publish_addresses(&self, tunnels: &[Tunnel]) {
+        let (shared, is_configured) = (&self.published.addresses, |name: &String| {
+            tunnels.iter().any(|it| it.name.as_str() == name)
+        });
+        if self.ctx.roles.is_active() && !shared.get().value.keys().all(is_configured) {
+            shared.update(|all| all.retain(|name, _| is_configured(name)));
+        }
+        let all = shared.get();
+        let clients = tunnels.iter().filter(|it| it.openvpn_client().is_some());
+        let assigned = clients
+            .filter_map(|it| Some((it.giid, all.value.get(it.name.as_str())?.get("")?.clone())));
+        self.published
+            .client_addresses
+            .send_if_changed(assigned.collect());
     }
 
     fn update_and_publish(&mut self, tunnels: &[Tunnel], now: Instant) {
@@ -73,15 +91,19 @@ impl TunnelsActor {
             let Some(instance) = self.instances.get_mut(&tunnel.giid) else {
                 continue;
             };
-            let state = instance.update(&self.ctx, tunnel, of_peer.get(&tunnel.giid), now);
+            let state = instance.update(&self.published, tunnel, of_peer.get(&tunnel.giid), now);
             let record = &instance.record;
-            if record.is_down() || record.active_node == ActiveNode::Local && state.fault.is_some()
+            // A server's next user need not be listed.
+            let is_open = tunnel.is_enabled && tunnel.remote_access().is_some();
+            if record.is_down() && !is_open
+                || record.active_node == ActiveNode::Local && state.fault.is_some()
             {
                 down.insert(tunnel.giid);
             }
             records.insert(tunnel.giid, record.clone());
             readiness.insert(tunnel.giid, state);
         }
+        self.publish_addresses(tunnels);
         let is_urgent = records.keys().ne(old.keys())
             || records
                 .values()

@@ -16,6 +16,7 @@ pub(super) fn check(tunnels: &Tunnels) -> FaultCheck {
     FaultCheck::new(move |report, _| add_faults(&owned, report))
         .on(tunnels.readiness.subscribe())
         .on(tunnels.down.subscribe())
+        .on(tunnels.urgent_changes.subscribe())
 }
 
 fn add_faults(tunnels: &Tunnels, report: &mut ServiceHealthReport) {
@@ -39,6 +40,17 @@ fn add_faults(tunnels: &Tunnels, report: &mut ServiceHealthReport) {
                 format!("tunnel {name}: {fault}"),
             );
         }
+        if let Some(error) = readiness
+            .get(&tunnel.giid)
+            .and_then(|it| it.radius_error.as_ref())
+        {
+            report.add(
+                FaultImpact::Shared,
+                AlarmKind::RadiusDown,
+                name,
+                format!("tunnel {name} cannot check logins by RADIUS: {error}"),
+            );
+        }
         if let Some(message) = records
             .get(&tunnel.giid)
             .and_then(|it| describe_failed_sites(name, it))
@@ -55,7 +67,10 @@ fn describe_failed_sites(name: &str, record: &Record) -> Option<String> {
         .filter_map(|(name, it)| Some((name, reason_text(it.failure?))))
         .peekable();
     let reason = failed.peek()?.1;
-    if record.peers.len() == 1 {
+    // The subnet pairs fail with the peer that has the name of their tunnel.
+    if record.peers.len() == 1
+        || record.is_down() && record.peers.keys().any(|it| it.as_str() == name)
+    {
         return Some(format!("tunnel {name} is down: {reason}"));
     }
     let named = failed.by_ref().take(MAX_NAMED_PEERS);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Tunnel, TunnelHost, TunnelProtocol};
@@ -9,14 +10,15 @@ use context::NodeContext;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use plan::tunnel_hosts::addresses_of;
-use runtime::{ActorHealthRegistry, Clock, Shutdown, watch};
+use runtime::{ActorHealthRegistry, Shutdown, watch};
 use tunnel::ipsec::IpsecActor;
+use tunnel::openvpn::OpenVpnActor;
 use tunnel::wireguard::WireGuardActor;
 use tunnel::{Desired, TunnelContext, TunnelStatus};
 use types::{Epoch, Instant};
 
-use super::Readiness;
 use super::records::Record;
+use super::{Readiness, Tunnels};
 
 /// How long the active node may take to start a tunnel before that is a fault, which can cause a switchover.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -37,19 +39,22 @@ impl Instance {
     /// Returns the instance and the loop of its actor.
     pub(super) fn new(
         tunnel: &Tunnel,
-        clock: Clock,
+        tunnels: &Tunnels,
         shutdown: Shutdown,
     ) -> (Self, BoxFuture<'static, ()>) {
+        let clock = tunnels.node.clock;
         let (desired, desired_receiver) = watch::channel(Desired {
             tunnel: tunnel.clone(),
             activation: None,
             local_addresses: Vec::new(),
             resolved_hosts: BTreeMap::new(),
             last_endpoints: BTreeMap::new(),
+            last_addresses: BTreeMap::new(),
         });
         let (status_sender, status) = watch::channel(TunnelStatus::default());
         let context = TunnelContext {
             clock,
+            network: Arc::clone(&tunnels.network),
             desired: desired_receiver,
             status: status_sender,
         };
@@ -58,7 +63,10 @@ impl Instance {
             TunnelProtocol::WireGuard(_) => health
                 .run("wireguard", clock, WireGuardActor::new(context), shutdown)
                 .boxed(),
-            TunnelProtocol::Ipsec(_) => health
+            TunnelProtocol::OpenVpnServer(_) | TunnelProtocol::OpenVpnClient(_) => health
+                .run("openvpn", clock, OpenVpnActor::new(context), shutdown)
+                .boxed(),
+            TunnelProtocol::Ipsec(_) | TunnelProtocol::Ikev2Server(_) => health
                 .run("ipsec", clock, IpsecActor::new(context), shutdown)
                 .boxed(),
         };
@@ -81,17 +89,20 @@ impl Instance {
         let current = &self.desired.get().tunnel;
         current.giid == tunnel.giid
             && current.name == tunnel.name
-            && current.ipsec().is_some() == tunnel.ipsec().is_some()
+            && current.protocol_name() == tunnel.protocol_name()
     }
 
     /// Updates the record and the desired state. `peer_record` is that of the other node.
     pub(super) fn update(
         &mut self,
-        ctx: &NodeContext,
+        tunnels: &Tunnels,
         tunnel: &Tunnel,
         peer_record: Option<&Record>,
         now: Instant,
     ) -> Readiness {
+        let (ctx, mut tunnel) = (&tunnels.node, tunnel.clone());
+        tunnel.disable_expired(ctx.clock.unix_millis());
+        let tunnel = &tunnel;
         let group = ctx
             .data_plane
             .punt()
@@ -110,15 +121,23 @@ impl Instance {
         {
             self.record.clear_statuses();
         } else if epoch.is_some() && is_status_new {
-            self.record
-                .record_statuses(&status.peers, tunnel.wireguard().is_some());
+            self.record.record_statuses(&status.peers, tunnel);
+        }
+        let (name, shared) = (tunnel.name.as_str(), &tunnels.addresses);
+        let last_addresses = || shared.get().value.get(name).cloned().unwrap_or_default();
+        if let Some(addresses) = status.addresses.as_ref().filter(|it| {
+            activation.is_some() && status.activation == activation && **it != last_addresses()
+        }) {
+            shared.update(|all| drop(all.insert(name.to_owned(), addresses.clone())));
         }
         // The status belongs to the previous settings, so it is recorded first.
         if self.desired.get().tunnel != *tunnel {
             self.record.configure(tunnel);
         }
-        self.desired
-            .send_if_changed(desired_state(ctx, tunnel, activation, &self.record));
+        self.desired.send_if_changed(Desired {
+            last_addresses: last_addresses(),
+            ..desired_state(ctx, tunnel, activation, &self.record)
+        });
 
         let is_ready = status.is_ready && has_links;
         if is_ready {
@@ -140,6 +159,7 @@ impl Instance {
         Readiness {
             implementation: status.implementation,
             fault: fault.filter(|_| tunnel.is_enabled),
+            radius_error: status.radius_error.clone().filter(|_| activation.is_some()),
         }
     }
 
@@ -175,9 +195,9 @@ fn desired_state(
             ctx.data_plane
                 .tunnel_source_address(tunnel.giid, destination)
         };
-        match tunnel.protocol {
-            TunnelProtocol::WireGuard(_) => source(internet).or_else(|| source(remote?)),
-            TunnelProtocol::Ipsec(_) => source(remote.unwrap_or(internet)),
+        match tunnel.ipsec() {
+            Some(_) => source(remote.unwrap_or(internet)),
+            None => source(internet).or_else(|| source(remote?)),
         }
     };
     let families = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
@@ -187,5 +207,6 @@ fn desired_state(
         local_addresses: families.into_iter().filter_map(source_for).collect(),
         resolved_hosts,
         last_endpoints,
+        last_addresses: BTreeMap::new(),
     }
 }

@@ -1,6 +1,6 @@
 //! What both nodes know about the peers of each tunnel. It contains no keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use config::valid::{Tunnel, TunnelHost, TunnelProtocol};
@@ -9,6 +9,9 @@ use tunnel::{DownReason, PeerStatus};
 use types::{Giid, Name};
 
 pub(super) type Records = BTreeMap<Giid, Record>;
+
+/// The checksum of a record that lasts only as long as the active node reports it.
+const REPORTED: u32 = 0;
 
 /// The node that runs a tunnel, as seen from the node that holds the record.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
@@ -28,6 +31,7 @@ pub struct Record {
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PeerRecord {
     /// A checksum of the peer's identity and configured address. The record is void when they change.
+    /// It is [`REPORTED`] for a subnet pair or an unlisted user.
     settings_checksum: u32,
     /// Whether the peer should always be connected.
     is_site: bool,
@@ -39,10 +43,19 @@ pub struct PeerRecord {
     pub status: Option<PeerStatus>,
 }
 
+impl PeerRecord {
+    const fn is_reported(&self) -> bool {
+        self.settings_checksum == REPORTED
+    }
+}
+
 impl Record {
-    /// Keeps exactly the peers of `tunnel`.
+    /// Keeps exactly the configured peers of `tunnel`, and the reported ones.
     pub(super) fn configure(&mut self, tunnel: &Tunnel) {
-        let mut old = std::mem::take(&mut self.peers);
+        let mut old: BTreeMap<_, _> = self
+            .peers
+            .extract_if(.., |_, it| !it.is_reported() || !tunnel.is_enabled)
+            .collect();
         let mut add = |name: &Name, identity: String, host: Option<&TunnelHost>, is_site| {
             let host = host.map_or_default(ToString::to_string);
             let settings_checksum = crc32fast::hash(format!("{identity} {host}").as_bytes());
@@ -77,12 +90,37 @@ impl Record {
                     true,
                 );
             }
+            TunnelProtocol::OpenVpnClient(client) => add(
+                &tunnel.name,
+                String::new(),
+                client.remote_addresses.first(),
+                true,
+            ),
+            TunnelProtocol::Ikev2Server(_) | TunnelProtocol::OpenVpnServer(_) => {
+                tunnel
+                    .remote_ends()
+                    .for_each(|user| add(user.name, String::new(), None, false));
+            }
         }
     }
 
-    /// Records this node's own measurements. An idle WireGuard peer connects on demand, and an idle IPsec peer cannot.
-    pub(super) fn record_statuses(&mut self, statuses: &[PeerStatus], connects_on_demand: bool) {
+    /// Records this node's own measurements. An idle IPsec site cannot connect on demand, unlike any other peer.
+    pub(super) fn record_statuses(&mut self, statuses: &[PeerStatus], tunnel: &Tunnel) {
+        let connects_on_demand = tunnel.ipsec().is_none();
+        let names: BTreeSet<_> = statuses.iter().map(|it| &it.name).collect();
+        self.peers
+            .retain(|name, it| !it.is_reported() || names.contains(name));
         for status in statuses {
+            if tunnel.wireguard().is_none() {
+                let reported = || PeerRecord {
+                    settings_checksum: REPORTED,
+                    is_site: !connects_on_demand,
+                    ..PeerRecord::default()
+                };
+                self.peers
+                    .entry(status.name.clone())
+                    .or_insert_with(reported);
+            }
             let Some(peer) = self.peers.get_mut(&status.name) else {
                 continue;
             };
@@ -100,6 +138,7 @@ impl Record {
     }
 
     pub(super) fn clear_statuses(&mut self) {
+        self.peers.retain(|_, it| !it.is_reported() || it.is_site);
         for peer in self.peers.values_mut() {
             peer.status = None;
         }
@@ -116,7 +155,13 @@ impl Record {
         if std::mem::replace(&mut self.active_node, active_node) != active_node {
             self.clear_statuses();
         }
+        if active_node == ActiveNode::Peer {
+            self.peers.retain(|_, it| !it.is_reported());
+        }
         for (name, theirs) in other.into_iter().flat_map(|it| &it.peers) {
+            if active_node == ActiveNode::Peer && theirs.is_reported() {
+                self.peers.entry(name.clone()).or_default();
+            }
             let ours = self.peers.get_mut(name);
             if let Some(ours) = ours.filter(|it| it.settings_checksum == theirs.settings_checksum) {
                 let known = ours.last_endpoint.or(theirs.last_endpoint);
@@ -189,7 +234,7 @@ mod tests {
             sent_bytes: 0,
             detail: String::new(),
         };
-        record.record_statuses(&[status], false);
+        record.record_statuses(&[status], &tunnel("198.51.100.7"));
     }
 
     fn port(record: &Record) -> Option<u16> {

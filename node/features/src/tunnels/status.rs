@@ -1,5 +1,7 @@
 //! `show tunnels`, and the state of each tunnel for events.
 
+use std::collections::BTreeMap;
+
 use alarms::Topic;
 use config::valid::{self, Router};
 use context::ObjectState;
@@ -62,8 +64,12 @@ fn describe_tunnel(tunnels: &Tunnels, router: &Router, tunnel: &valid::Tunnel) -
     let is_running =
         active_node == ActiveNode::Peer || active_node == ActiveNode::Local && node_fault.is_none();
     let records = || record.into_iter().flat_map(|it| &it.peers);
+    let addresses_of = user_addresses(tunnels, tunnel);
     let peers: Vec<_> = records()
-        .map(|(name, it)| describe_peer(name, it, is_running))
+        .map(|(name, it)| TunnelPeer {
+            addresses: addresses_of(name),
+            ..describe_peer(name, it, is_running)
+        })
         .collect();
     let has_peer = |state| peers.iter().any(|it| it.state == state);
     let has_failure = !is_running || records().any(|(_, it)| it.failure.is_some());
@@ -79,7 +85,7 @@ fn describe_tunnel(tunnels: &Tunnels, router: &Router, tunnel: &valid::Tunnel) -
     let addresses = interface.into_iter().flat_map(|it| &it.addresses);
     Tunnel {
         name: tunnel.name.to_string(),
-        protocol: tunnel.ipsec().map_or("wireguard", |_| "ipsec").to_owned(),
+        protocol: tunnel.protocol_name().to_owned(),
         state: state.to_owned(),
         active_node: match active_node {
             ActiveNode::Unknown => None,
@@ -92,7 +98,7 @@ fn describe_tunnel(tunnels: &Tunnels, router: &Router, tunnel: &valid::Tunnel) -
         mtu: tunnel.mtu.into(),
         implementation: readiness.map_or("", |it| it.implementation).to_owned(),
         public_key: None,
-        listen_port: tunnel.wireguard().map(|it| it.listen_port.into()),
+        listen_port: tunnel.listen_port().map(|it| it.1.into()),
         node_fault,
         peers,
     }
@@ -122,6 +128,7 @@ fn describe_peer(name: &Name, record: &PeerRecord, is_running: bool) -> TunnelPe
         last_handshake_unix_ms: status.and_then(|it| it.last_handshake_unix_ms),
         received_bytes: status.map_or(0, |it| it.received_bytes),
         sent_bytes: status.map_or(0, |it| it.sent_bytes),
+        addresses: Vec::new(),
     }
 }
 
@@ -151,4 +158,27 @@ pub(super) fn states(tunnels: &Tunnels) -> Vec<ObjectState> {
             )
         })
         .collect()
+}
+
+/// Returns a function that gives the addresses of a user of `tunnel`.
+fn user_addresses(tunnels: &Tunnels, tunnel: &valid::Tunnel) -> impl Fn(&Name) -> Vec<String> {
+    let assigned = tunnels.addresses.get();
+    let fixed: BTreeMap<_, _> = tunnel
+        .remote_access()
+        .iter()
+        .flat_map(|it| &it.users)
+        .map(|it| (&it.name, &it.addresses))
+        .collect();
+    move |name: &Name| {
+        let assigned = assigned
+            .value
+            .get(tunnel.name.as_str())
+            .and_then(|it| it.get(&name.as_str().to_ascii_lowercase()));
+        assigned
+            .or_else(|| fixed.get(name).copied())
+            .into_iter()
+            .flatten()
+            .map(ToString::to_string)
+            .collect()
+    }
 }

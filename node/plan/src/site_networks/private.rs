@@ -136,10 +136,9 @@ impl<'a> Site<'a> {
                 .flat_map(|it| it.peers.iter().chain(&it.disabled_peers));
             let remote = peers
                 .flat_map(|it| &it.allowed_ips)
-                .chain(&tunnel.remote_networks);
-            let remote = remote
                 .copied()
-                .filter(|it| !crate::is_link_local(it.addr()));
+                .chain(tunnel.named_remote_networks());
+            let remote = remote.filter(|it| !crate::is_link_local(it.addr()));
             let prefixes = interfaces.flat_map(routable_subnets).chain(remote);
             all.add(
                 Placement::Declared,

@@ -76,16 +76,16 @@ fn router_bound_traffic_entry(kind: &str, name: &str, action: &str) -> FirewallE
 fn tunnel_entry(tunnel: &Tunnel) -> FirewallEntry {
     let entry = router_bound_traffic_entry("tunnel", tunnel.name.as_str(), "allow");
     let remote = tunnel.ipsec().and_then(|it| it.remote_address.as_ref());
-    let local = tunnel.ipsec().and_then(|it| it.local_address);
+    let local = tunnel.local_address();
     FirewallEntry {
         source: join_conditions([
             condition_text("interface ", &tunnel.uplinks),
             remote.map(ToString::to_string),
         ]),
         destination: local.map_or(entry.destination, |it| it.to_string()),
-        transport: tunnel.wireguard().map_or_else(
+        transport: tunnel.listen_port().map_or_else(
             || "udp 500, udp 4500, esp".to_owned(),
-            |it| format!("udp {}", it.listen_port),
+            |(protocol, port)| format!("{protocol} {port}"),
         ),
         ..entry
     }

@@ -3,13 +3,12 @@
 use std::io;
 use std::time::Duration;
 
-use runtime::daemon::Namespace;
-use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
 use super::program::SOCKET_PATH;
 use super::vici::{Message, Packet};
+use crate::links::Links;
 
 /// A daemon that takes longer to answer has failed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,17 +27,20 @@ pub(super) struct Reply {
 }
 
 impl Client {
-    /// Connects to the charon in `namespace`.
-    pub(super) async fn connect(namespace: &Namespace) -> io::Result<Self> {
-        let connect = || {
-            let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
-            socket.connect(&SockAddr::unix(SOCKET_PATH)?)?;
-            UnixStream::from_std(socket.into())
-        };
+    /// Connects to the charon in the namespace of `links`.
+    pub(super) async fn connect(links: &Links) -> io::Result<Self> {
         Ok(Self {
-            stream: namespace.run(connect).await?,
+            stream: links.connect(SOCKET_PATH).await?,
             received: Vec::new(),
         })
+    }
+
+    /// Sends a command that may take long. Its response arrives by [`Self::next_packet`].
+    pub(super) async fn send(&mut self, command: &str, arguments: Message) -> io::Result<()> {
+        let bytes = Packet::Request(command.to_owned(), arguments)
+            .encode()
+            .map_err(io::Error::other)?;
+        tokio::time::timeout(RESPONSE_TIMEOUT, self.stream.write_all(&bytes)).await?
     }
 
     pub(super) async fn subscribe(&mut self, event: &str) -> io::Result<()> {

@@ -1,12 +1,15 @@
 //! Builds the VICI messages that give charon a tunnel's connection and credentials.
 
+use std::time::Duration;
+
 use config::valid::{Ipsec, IpsecAuthentication};
 
 use super::kernel::{Backend, XFRM_INTERFACE_ID};
 use super::negotiation::{IKE_PORT, NAT_T_PORT, Path};
+use super::pairs::Pair;
 use super::vici::Message;
 
-/// The name of each charon's only connection.
+/// The name of the only connection of a site's tunnel.
 pub(super) const CONNECTION_NAME: &str = "tunnel";
 
 const AEAD_CIPHERS: &str = "aes256gcm16-aes128gcm16";
@@ -40,9 +43,13 @@ impl Selectors {
     }
 }
 
+/// The arguments that load a key, certificate or secret.
+pub(super) fn typed(kind: &str, data: &[u8]) -> Message {
+    Message::default().with("type", kind).with("data", data)
+}
+
 /// The commands that load the credentials, with their arguments.
 pub(super) fn credentials(settings: &Ipsec) -> Vec<(&'static str, Message)> {
-    let typed = |kind, data: &[u8]| Message::default().with("type", kind).with("data", data);
     match &settings.authentication {
         IpsecAuthentication::PreSharedKey(key) => {
             vec![("load-shared", typed("ike", key.0.as_bytes()))]
@@ -60,7 +67,12 @@ pub(super) fn credentials(settings: &Ipsec) -> Vec<(&'static str, Message)> {
 }
 
 /// The arguments of `load-conn`. charon initiates on `path`, and responds to any address that the data plane admits.
-pub(super) fn connection(settings: &Ipsec, backend: Backend, path: Option<Path>) -> Message {
+pub(super) fn connection(
+    settings: &Ipsec,
+    pairs: &[Pair],
+    backend: Backend,
+    path: Option<Path>,
+) -> Message {
     let mut connection = Message::default();
     if let Some(Path { local, remote }) = path {
         let local_port = if remote.port() == IKE_PORT {
@@ -77,19 +89,29 @@ pub(super) fn connection(settings: &Ipsec, backend: Backend, path: Option<Path>)
             .with("local_port", local_port.to_string())
             .with("remote_port", remote.port().to_string());
     }
-    let defaults = [
-        format!("{AEAD_CIPHERS}-{PRFS}-{GROUPS}"),
-        format!("{CBC_CIPHERS}-{GROUPS}"),
-    ];
+    let child = child(&settings.esp_proposals, settings.esp_lifetime, backend);
     let mut children = Message::default();
-    for selectors in [Selectors::All, Selectors::Ipv4, Selectors::Ipv6] {
-        children =
-            children.with_section(selectors.child_name(), child(settings, backend, selectors));
+    for selectors in [Selectors::All, Selectors::Ipv4, Selectors::Ipv6]
+        .into_iter()
+        .filter(|_| settings.subnet_pairs.is_empty())
+    {
+        let child = child
+            .clone()
+            .with_list("local_ts", selectors.prefixes())
+            .with_list("remote_ts", selectors.prefixes());
+        children = children.with_section(selectors.child_name(), child);
+    }
+    for pair in pairs {
+        let child = child
+            .clone()
+            .with_list("local_ts", [pair.local().to_string()])
+            .with_list("remote_ts", [pair.remote.to_string()]);
+        children = children.with_section(pair.name.as_str(), child);
     }
     let (local, remote) = authentication(settings);
     let connection = connection
         .with("version", "2")
-        .with_list("proposals", or_defaults(&settings.ike_proposals, &defaults))
+        .with_list("proposals", ike_proposals(&settings.ike_proposals))
         .with("rekey_time", settings.ike_lifetime.as_secs().to_string())
         .with("dpd_delay", settings.dpd_interval.as_secs().to_string())
         .with("encap", settings.forces_udp_encapsulation.to_string())
@@ -124,7 +146,19 @@ fn authentication(settings: &Ipsec) -> (Message, Message) {
     (local, remote)
 }
 
-fn child(settings: &Ipsec, backend: Backend, selectors: Selectors) -> Message {
+pub(super) fn ike_proposals(configured: &[String]) -> Vec<String> {
+    or_defaults(
+        configured,
+        &[
+            format!("{AEAD_CIPHERS}-{PRFS}-{GROUPS}"),
+            format!("{CBC_CIPHERS}-{GROUPS}"),
+        ],
+    )
+    .to_vec()
+}
+
+/// The settings of a child SA, without its traffic selectors.
+pub(super) fn child(proposals: &[String], lifetime: Duration, backend: Backend) -> Message {
     // The last two are for peers that rekey without a key exchange, as strongSwan does by default.
     let defaults = [
         format!("{AEAD_CIPHERS}-{GROUPS}"),
@@ -133,13 +167,8 @@ fn child(settings: &Ipsec, backend: Backend, selectors: Selectors) -> Message {
         CBC_CIPHERS.to_owned(),
     ];
     let child = Message::default()
-        .with_list("local_ts", selectors.prefixes())
-        .with_list("remote_ts", selectors.prefixes())
-        .with_list(
-            "esp_proposals",
-            or_defaults(&settings.esp_proposals, &defaults),
-        )
-        .with("rekey_time", settings.esp_lifetime.as_secs().to_string())
+        .with_list("esp_proposals", or_defaults(proposals, &defaults))
+        .with("rekey_time", lifetime.as_secs().to_string())
         // A busy SA is replaced before its 32-bit sequence numbers run out.
         .with("rekey_packets", "3000000000")
         // Packets are reordered when a flow moves to the fast path, and by the peer's priority queues.

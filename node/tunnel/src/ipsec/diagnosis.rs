@@ -27,7 +27,7 @@ const REFUSALS: &[(&str, DownReason, &str)] = &[
     ("issuer certificate invalid ", WrongKey, "a CA certificate is outside its validity period "),
     ("no trusted ", WrongKey, "no trusted "),
     ("constraint check failed: ", WrongKey, "the peer does not match: "),
-    ("received TS_UNACCEPTABLE notify, no CHILD_SA built", SelectorsRefused, "the peer refused a tunnel for all addresses"),
+    ("received TS_UNACCEPTABLE notify, no CHILD_SA built", SelectorsRefused, "the peer refused the networks; a policy-based peer needs each subnet-pair as it has it"),
     ("received SINGLE_PAIR_REQUIRED notify, no CHILD_SA built", SelectorsRefused, "the peer requires an SA for each pair of hosts"),
     ("received FAILED_CP_REQUIRED notify, no CHILD_SA built", SelectorsRefused, "the peer expects a remote-access client"),
     ("configuration payload negotiation failed, no CHILD_SA built", SelectorsRefused, "the peer requests a virtual address"),

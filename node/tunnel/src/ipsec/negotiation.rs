@@ -74,7 +74,7 @@ impl Addresses {
 pub(super) enum Action {
     /// Deletes the IKE SA with this ID, without waiting for the peer.
     Terminate(u32),
-    /// Starts an IKE SA with a child SA for all traffic.
+    /// Starts an IKE SA with a child SA for all traffic, or for each subnet pair.
     Initiate(Path),
     /// Adds a child SA to the IKE SA of the last `Initiate`.
     AddChild(Selectors),

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use super::connection::CONNECTION_NAME;
 use super::vici::Message;
+use crate::{DownReason, PeerStatus};
+
+const MAX_DESCRIBED_CHILDREN: usize = 4;
 
 /// An IKE SA of the tunnel.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -16,6 +18,11 @@ pub struct IkeSa {
     pub(super) remote: SocketAddr,
     pub(super) algorithms: String,
     pub(super) children: Vec<ChildSa>,
+    /// The peer's login name, or the common name or other identity of its certificate, in lower case.
+    pub(super) user: String,
+    pub(super) has_used_eap: bool,
+    /// The addresses that a server has assigned to the peer.
+    pub(super) assigned_addresses: Vec<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,6 +41,8 @@ pub(super) enum Phase {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct ChildSa {
     pub(super) id: u32,
+    /// The name of its configuration.
+    pub(super) name: String,
     pub(super) is_installed: bool,
     pub(super) is_in_udp: bool,
     pub(super) algorithms: String,
@@ -46,7 +55,7 @@ pub(super) struct ChildSa {
 impl IkeSa {
     /// Reads a `list-sa` event. Returns `None` if the SA has no connection or addresses yet.
     pub fn parse(event: &Message) -> Option<Self> {
-        let sa = event.section(CONNECTION_NAME)?;
+        let sa = event.sections().next()?;
         let phase = match sa.text("state")? {
             "ESTABLISHED" | "REKEYING" => Phase::Established,
             "CREATED" | "CONNECTING" => match (sa.text("initiator"), sa.text("encr-alg")) {
@@ -67,6 +76,17 @@ impl IkeSa {
             remote: SocketAddr::new(sa.parsed("remote-host")?, sa.parsed("remote-port")?),
             algorithms: algorithms(sa),
             children: children.filter_map(ChildSa::parse).collect(),
+            user: sa
+                .text("remote-eap-id")
+                .or_else(|| sa.text("remote-id").map(common_name))
+                .unwrap_or_default()
+                .to_ascii_lowercase(),
+            has_used_eap: sa.text("remote-eap-id").is_some(),
+            assigned_addresses: sa
+                .list("remote-vips")
+                .iter()
+                .flat_map(|it| it.parse())
+                .collect(),
         })
     }
 
@@ -85,7 +105,7 @@ impl IkeSa {
             let protocol = if child.is_in_udp { "ESP in UDP" } else { "ESP" };
             parts.push(format!("{protocol} {}", child.algorithms));
         }
-        for child in self.installed_children() {
+        for child in self.installed_children().take(MAX_DESCRIBED_CHILDREN) {
             let (local, remote) = (
                 child.local_selectors.join(" "),
                 child.remote_selectors.join(" "),
@@ -103,6 +123,7 @@ impl ChildSa {
     fn parse(sa: &Message) -> Option<Self> {
         Some(Self {
             id: sa.parsed("uniqueid")?,
+            name: sa.parsed("name").unwrap_or_default(),
             is_installed: matches!(sa.text("state")?, "INSTALLED" | "UPDATING" | "REKEYING"),
             is_in_udp: sa.text("encap").is_some(),
             algorithms: algorithms(sa),
@@ -112,6 +133,14 @@ impl ChildSa {
             remote_selectors: sa.list("remote-ts"),
         })
     }
+}
+
+/// The last common name of a distinguished name, or else all of `identity`.
+fn common_name(identity: &str) -> &str {
+    identity
+        .rsplit(", ")
+        .find_map(|it| it.strip_prefix("CN="))
+        .unwrap_or(identity)
 }
 
 fn algorithms(sa: &Message) -> String {
@@ -158,6 +187,22 @@ impl Totals {
                     self.last_handshake_unix_ms = Some(unix_ms);
                 }
             }
+        }
+    }
+
+    /// The status of a peer with these totals.
+    pub(super) fn status(
+        &self,
+        name: &str,
+        (down, detail): (Option<DownReason>, String),
+        endpoint: Option<SocketAddr>,
+    ) -> PeerStatus {
+        PeerStatus {
+            endpoint,
+            last_handshake_unix_ms: self.last_handshake_unix_ms,
+            received_bytes: self.received_bytes,
+            sent_bytes: self.sent_bytes,
+            ..PeerStatus::new(name, down, detail)
         }
     }
 }

@@ -27,7 +27,7 @@ const DAEMON_POLICY: DaemonPolicy = DaemonPolicy {
 };
 
 /// The program that this machine lacks for WireGuard tunnels, if any.
-pub fn missing_program() -> Option<NodeFault> {
+pub(crate) fn missing_program() -> Option<NodeFault> {
     let (program, package) = if programs::find(tool::PROGRAM).is_none() {
         (tool::PROGRAM, "wireguard-tools")
     } else if programs::find(DAEMON).is_none() && !has_kernel_support() {

@@ -38,6 +38,9 @@ impl View for TunnelsReply {
             .column("Tunnel", |(tunnel, _)| &tunnel.name)
             .column("Peer", |(_, it)| &it.name)
             .column("State", |(_, it)| state_cell(it))
+            .optional_column("Addresses", |(_, it)| {
+                Some(it.addresses.join(", ")).filter(|it| !it.is_empty())
+            })
             .optional_column("Endpoint", |(_, it)| it.endpoint.as_ref())
             .optional_column("Handshake", |(_, it)| it.last_handshake_unix_ms.map(age))
             .column("Received", |(_, it)| format_size(it.received_bytes))

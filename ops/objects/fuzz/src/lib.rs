@@ -39,6 +39,7 @@ pub fn execute(config: &mut Candidate, line: &str) -> Result<Outcome, String> {
     let facts = Facts {
         committed: config.clone(),
         may_compare_passwords: true,
+        may_reveal_keys: true,
         uplink_addresses: vec![uplink],
         hosts: Vec::new(),
     };

@@ -77,6 +77,7 @@ pub(super) static API_KEY_KIND: Kind = Kind {
             site.reveal(Secret {
                 text,
                 qr_rows: Vec::new(),
+                extension: "",
             });
         }
         Ok(())

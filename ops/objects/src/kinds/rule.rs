@@ -34,6 +34,7 @@ pub(super) static KIND: Kind = Kind {
         Field::stored("Port", &DESTINATION_PORT).listed().suggest(|site| names(&site.authority().all(&PORT_SET))),
         Field::stored("Description", &config::schema::DESCRIPTION).listed(),
         Field::stored("Enabled", &RULE_ENABLED),
+        Field::stored("Schedule", &config::schema::firewall::RULE_SCHEDULE).rare().suggest(|site| names(&site.authority().all(&config::schema::schedule::SCHEDULE))),
         Field::stored("Tenant", &TENANT).rare(),
         Field::stored("Service or port forward", &RULE_SERVICE).rare(),
         Field::stored("Source port", &SOURCE_PORT).rare(),

@@ -1,20 +1,24 @@
-//! A tunnel with its tenant and rules. A new one is a WireGuard tunnel for users.
+//! A tunnel with its tenant and rules. A new one is for users.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use config::Entry;
 use config::key_pair::PrivateKey;
 use config::schema::interface::{DNS_FORWARDER, INTERFACE_TENANT, PREFIX_LENGTH};
+use config::schema::openvpn::{OPENVPN_CLIENT, OPENVPN_PORT, OPENVPN_SERVER};
+use config::schema::remote_access::IKEV2_SERVER;
 use config::schema::routing::{DESTINATION_PREFIX, ROUTING, STATIC_ROUTE};
 use config::schema::tunnel::{
     ALLOWED_IP, IPSEC, LISTEN_PORT, PUBLIC_ADDRESS, REMOTE_NETWORK, TUNNEL, TUNNEL_ADDRESS,
-    TUNNEL_ENABLED, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PRIVATE_KEY,
+    TUNNEL_ENABLED, TUNNEL_UPLINK, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PRIVATE_KEY,
 };
+use config::schema::{Branch, Leaf};
 use ipnet::IpNet;
 
+use super::vpn_user::peers_of;
 use crate::change::Change;
 use crate::field::{DESCRIPTION_FIELD, NAME_FIELD};
-use crate::policy::open_router_port;
+use crate::policy::{open_router_port, words};
 use crate::references::Gone;
 use crate::site::names;
 use crate::topology::{parse_prefix, subnets_of};
@@ -22,6 +26,20 @@ use crate::{Field, Kind, Object, Site};
 
 const FIRST_LISTEN_PORT: u16 = 51_820;
 
+const FIRST_OPENVPN_PORT: u16 = 1_194;
+const IKE_PORTS: [&str; 2] = ["500", "4500"];
+/// The protocols by which users connect, as typed and as blocks.
+pub(super) static USER_PROTOCOLS: [(&str, &Branch); 3] = [
+    ("WireGuard", &WIREGUARD),
+    ("IKEv2", &IKEV2_SERVER),
+    ("OpenVPN", &OPENVPN_SERVER),
+];
+
+pub(super) const PROTOCOL_FIELD: Field =
+    Field::choice("protocol", "Protocol", &["WireGuard", "IKEv2", "OpenVPN"])
+        .only_when_new()
+        .listed()
+        .help("By default WireGuard. Phones and laptops have IKEv2 built in.");
 pub(super) const SUBNET_FIELD: Field = Field::typed("subnet", "Subnet", &DESTINATION_PREFIX)
     .only_when_new()
     .rare()
@@ -36,10 +54,10 @@ pub(super) const PUBLIC_ADDRESS_FIELD: Field = Field::typed(
 pub(super) static KIND: Kind = Kind {
     name: "tunnel",
     noun: "tunnel",
-    help: "A VPN interface. A new one is a WireGuard tunnel for users.",
+    help: "A VPN interface. A new one is for users.",
     key: NAME_FIELD,
     fields: &[
-        Field::shown("protocol", "Protocol"),
+        PROTOCOL_FIELD,
         SUBNET_FIELD.listed(),
         PUBLIC_ADDRESS_FIELD,
         Field::typed("listen-port", "UDP port", &LISTEN_PORT)
@@ -53,25 +71,46 @@ pub(super) static KIND: Kind = Kind {
     delete: |site, tunnel| delete(site, &site.router().child(&TUNNEL, &[&tunnel.name])),
 };
 
+/// The block of `tunnel` that users connect to.
+pub(super) fn listener_of(tunnel: &Entry) -> Option<Entry> {
+    USER_PROTOCOLS
+        .iter()
+        .map(|it| tunnel.child(it.1, &[]))
+        .find(Entry::exists)
+}
+
+pub(super) fn protocol_of(tunnel: &Entry) -> &'static str {
+    let others = [("IPsec", &IPSEC), ("OpenVPN client", &OPENVPN_CLIENT)];
+    USER_PROTOCOLS
+        .iter()
+        .chain(&others)
+        .find(|it| tunnel.child(it.1, &[]).exists())
+        .map_or("", |it| it.0)
+}
+
+/// The setting for the port of `listener`. Those of IKEv2 are fixed.
+fn port_leaf(listener: &Entry) -> Option<&'static Leaf> {
+    (!listener.is(&IKEV2_SERVER)).then(|| {
+        if listener.is(&WIREGUARD) {
+            &LISTEN_PORT
+        } else {
+            &OPENVPN_PORT
+        }
+    })
+}
+
 fn read(tunnel: &Entry) -> Object {
-    let wireguard = Some(tunnel.child(&WIREGUARD, &[])).filter(Entry::exists);
+    let listener = listener_of(tunnel);
     Object::read(tunnel, KIND.fields)
-        .with(
-            "protocol",
-            [if tunnel.child(&IPSEC, &[]).exists() {
-                "IPsec"
-            } else {
-                "WireGuard"
-            }],
-        )
+        .with("protocol", [protocol_of(tunnel)])
         .with("subnet", subnets_of(tunnel).first())
         .with(
             "public-address",
-            wireguard.as_ref().and_then(|it| it.value(&PUBLIC_ADDRESS)),
+            listener.as_ref().and_then(|it| it.value(&PUBLIC_ADDRESS)),
         )
         .with(
             "listen-port",
-            wireguard.as_ref().and_then(|it| it.value(&LISTEN_PORT)),
+            listener.and_then(|it| it.value(port_leaf(&it)?)),
         )
 }
 
@@ -85,51 +124,96 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         site.router().child(&TUNNEL, &[&change.new.name]),
     );
     if change.old.is_none() {
-        add(site, &new.name, new.one("subnet"))?;
+        add(site, &new.name, new)?;
     }
     site.set_fields(&tunnel, KIND.fields, change);
-    let wireguard = site.reread(&tunnel).child(&WIREGUARD, &[]);
     if !change.differs_in(&["public-address", "listen-port"]) {
         return Ok(());
     }
-    if !wireguard.exists() {
-        return Err("only a WireGuard tunnel has a public address and a port".to_owned());
+    let listener = listener_of(&site.reread(&tunnel))
+        .ok_or("only a tunnel for users has a public address and a port")?;
+    if change.old.is_some() {
+        site.set(&listener, &PUBLIC_ADDRESS, new.all("public-address"));
     }
-    site.set(&wireguard, &PUBLIC_ADDRESS, new.all("public-address"));
     if let Some(port) = new.one("listen-port") {
-        site.set(&wireguard, &LISTEN_PORT, [port]);
-        open_router_port(site, &port_rule_description(&new.name), Some(port));
+        site.set(
+            &listener,
+            port_leaf(&listener).ok_or("UDP port: those of IKEv2 are fixed")?,
+            [port],
+        );
+        open_router_port(
+            site,
+            &port_rule_description(&new.name),
+            new.all("listen-port"),
+        );
     }
-    if !wireguard.all(&WIREGUARD_PEER).is_empty() {
+    if listener.is(&IKEV2_SERVER) && change.old.is_some() {
+        site.note(
+            "Devices connect only if the server's certificate has the public address.".to_owned(),
+        );
+    } else if !peers_of(&tunnel).is_empty() {
         site.note("The tunnel's users keep the Endpoint that their files have.".to_owned());
     }
     Ok(())
 }
 
-/// Adds a WireGuard tunnel without peers.
-pub(super) fn add(site: &mut Site<'_>, name: &str, subnet: Option<&str>) -> Result<(), String> {
+/// The name or address by which devices reach `tunnel`: `typed`, its own, or that of its best uplink.
+pub(super) fn public_host(
+    site: &mut Site<'_>,
+    tunnel: &Entry,
+    typed: Option<&str>,
+) -> Result<String, String> {
+    if let Some(host) = typed
+        .map(str::to_owned)
+        .or_else(|| listener_of(tunnel)?.value(&PUBLIC_ADDRESS))
+    {
+        return Ok(host);
+    }
+    let allowed = tunnel.values(&TUNNEL_UPLINK);
+    let rank = |uplink: &String| allowed.iter().position(|it| it == uplink);
+    let usable = site
+        .facts
+        .uplink_addresses
+        .iter()
+        .filter(|it| allowed.is_empty() || rank(&it.uplink).is_some());
+    let uplink = usable
+        .min_by_key(|it| rank(&it.uplink))
+        .ok_or("no uplink has an address; name the public address")?;
+    let address = uplink.address;
+    if !uplink.is_static || matches!(address, IpAddr::V4(ip) if ip.is_private()) {
+        site.note(format!("The endpoint {address} is private or may change. Set the tunnel's public-address to a DNS name."));
+    }
+    Ok(address.to_string())
+}
+
+/// Adds a tunnel without users, with the protocol, subnet and public address that `fields` has.
+pub(super) fn add(site: &mut Site<'_>, name: &str, fields: &Object) -> Result<(), String> {
     if site.interface_names().iter().any(|it| it == name) {
         return Err(format!(
             "a network or uplink is called {name}: choose another name for the tunnel"
         ));
     }
-    let subnet = subnet
+    let subnet = fields
+        .one("subnet")
         .map_or_else(|| free_subnet(site), parse_prefix)
         .ok_or("Subnet: 10.200.0.0/16 is in use; name another")?;
     let address = subnet
         .hosts()
         .find(|it| *it != subnet.network())
         .ok_or("Subnet: it is too small")?;
-    let others = site.router().below(&[&TUNNEL, &WIREGUARD]);
-    let mut ports = (FIRST_LISTEN_PORT..u16::MAX).map(|it| it.to_string());
-    let port = ports
-        .find(|port| others.iter().all(|it| !it.says(&LISTEN_PORT, port)))
-        .unwrap_or_default();
     let (tunnel, has_dns) = (
         site.router().child(&TUNNEL, &[name]),
         site.has_dns_forwarder(),
     );
-    let wireguard = tunnel.child(&WIREGUARD, &[]);
+    let branch = USER_PROTOCOLS
+        .iter()
+        .find(|it| fields.one("protocol") == Some(it.0))
+        .map_or(&WIREGUARD, |it| it.1);
+    let listener = tunnel.child(branch, &[]);
+    let ports = port_leaf(&listener).map_or_else(
+        || words(IKE_PORTS),
+        |_| free_port(site, &listener).into_iter().collect(),
+    );
     site.add_tenant(name)?;
     site.set(&tunnel, &INTERFACE_TENANT, [name]);
     site.set(&tunnel, &DNS_FORWARDER, [has_dns]);
@@ -138,18 +222,51 @@ pub(super) fn add(site: &mut Site<'_>, name: &str, subnet: Option<&str>) -> Resu
         &PREFIX_LENGTH,
         [subnet.prefix_len()],
     );
-    site.set(
-        &wireguard,
-        &WIREGUARD_PRIVATE_KEY,
-        [PrivateKey::from_bytes(rand::random()).to_base64()],
-    );
-    site.set(&wireguard, &LISTEN_PORT, [&port]);
-    open_router_port(site, &port_rule_description(name), Some(&port));
+    site.set(&listener, &PUBLIC_ADDRESS, fields.all("public-address"));
+    if listener.is(&WIREGUARD) {
+        site.set(
+            &listener,
+            &WIREGUARD_PRIVATE_KEY,
+            [PrivateKey::from_bytes(rand::random()).to_base64()],
+        );
+    } else {
+        let host = public_host(site, &tunnel, fields.one("public-address"))?;
+        site.set(&listener, &PUBLIC_ADDRESS, [&host]);
+        super::vpn_server::add_credentials(site, &listener, &host)?;
+    }
+    if let Some(leaf) = port_leaf(&listener) {
+        site.set(&listener, leaf, &ports);
+    }
+    open_router_port(site, &port_rule_description(name), &ports);
+    let port = ports.join(" and ");
     site.set_dns_rule(name, has_dns);
     site.note(format!(
         "The tunnel {name} is new, with the subnet {subnet} and UDP port {port}."
     ));
     Ok(())
+}
+
+fn free_port(site: &Site<'_>, listener: &Entry) -> Option<String> {
+    let blocks = [
+        (&WIREGUARD, &LISTEN_PORT),
+        (&OPENVPN_SERVER, &OPENVPN_PORT),
+        (&OPENVPN_CLIENT, &OPENVPN_PORT),
+    ];
+    let of_kind = |(branch, leaf)| {
+        site.router()
+            .below(&[&TUNNEL, branch])
+            .into_iter()
+            .filter_map(move |it| it.value(leaf))
+    };
+    let used: Vec<_> = blocks.into_iter().flat_map(of_kind).collect();
+    let first = if listener.is(&WIREGUARD) {
+        FIRST_LISTEN_PORT
+    } else {
+        FIRST_OPENVPN_PORT
+    };
+    (first..u16::MAX)
+        .map(|it| it.to_string())
+        .find(|it| !used.contains(it))
 }
 
 fn free_subnet(site: &Site<'_>) -> Option<IpNet> {

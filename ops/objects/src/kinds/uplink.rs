@@ -13,7 +13,7 @@ use config::schema::service_route::{
     GATEWAY_IP, NEXT_HOP, ROUTE_PRIORITY, SERVICE_NAME, SERVICE_ROUTE,
 };
 use config::schema::shaping::{DOWNLOAD_RATE, SHAPING, UPLOAD_RATE};
-use config::schema::tunnel::{PUBLIC_ADDRESS, TUNNEL, WIREGUARD, WIREGUARD_PEER};
+use config::schema::tunnel::{PUBLIC_ADDRESS, TUNNEL};
 use config::schema::uplink::{
     IPV6_CLIENT, IPV6_CLIENT_ENABLED, PPPOE, PPPOE_PASSWORD, PPPOE_USER_NAME,
 };
@@ -287,13 +287,12 @@ fn set_address(site: &mut Site<'_>, uplink: &Interface, change: &Change) -> Resu
         it.value(&PUBLIC_ADDRESS)
             .is_some_and(|it| it.parse::<IpAddr>().is_err())
     };
-    for wireguard in site.router().below(&[&TUNNEL, &WIREGUARD]) {
+    for tunnel in site.router().all(&TUNNEL) {
         if change.old.is_some()
             && change.differs("address")
-            && !has_name(&wireguard)
-            && !wireguard.all(&WIREGUARD_PEER).is_empty()
+            && super::tunnel::listener_of(&tunnel).is_some_and(|it| !has_name(&it))
+            && !super::vpn_user::peers_of(&tunnel).is_empty()
         {
-            let tunnel = site.parent_of(&wireguard);
             site.note(format!(
                 "The users of tunnel {} have the old address in their files, and must change the Endpoint there. A DNS name as the tunnel's public address avoids that.",
                 tunnel.name()

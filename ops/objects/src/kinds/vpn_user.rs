@@ -1,20 +1,29 @@
-//! A VPN user: a WireGuard peer with its address and access. The first one adds a tunnel, and the last one deletes it.
+//! A VPN user: a WireGuard peer or the user of a server, with its address and access. The first one adds a tunnel, and the last one deletes it.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use config::Entry;
+use config::edit::Edit;
 use config::key_pair::{PrivateKey, PublicKey};
-use config::schema::DESCRIPTION;
 use config::schema::firewall::{DESTINATION, EGRESS_INTERFACE, INGRESS_INTERFACE, SOURCE};
 use config::schema::interface::{DNS_FORWARDER, GATEWAY};
-use config::schema::tunnel::{
-    ALLOWED_IP, ALLOWED_NETWORK, ALLOWED_UPLINK, ENDPOINT, LISTEN_PORT, PUBLIC_ADDRESS, TUNNEL,
-    TUNNEL_MTU, TUNNEL_UPLINK, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED,
-    WIREGUARD_PRIVATE_KEY, WIREGUARD_PUBLIC_KEY,
+use config::schema::openvpn::OPENVPN_TLS_KEY;
+use config::schema::remote_access::{
+    ADMIT_UNLISTED_USERS, CLIENT_ROUTE, RADIUS, USER_AUTHORITY, USER_CLIENT_ROUTE, VPN_USER,
+    VPN_USER_ADDRESS, VPN_USER_NAME, VPN_USER_PASSWORD,
 };
+use config::schema::tunnel::{
+    ALLOWED_IP, ALLOWED_NETWORK, ALLOWED_UPLINK, ENDPOINT, EXPIRES, LISTEN_PORT, TUNNEL,
+    TUNNEL_MTU, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED, WIREGUARD_PRIVATE_KEY,
+    WIREGUARD_PUBLIC_KEY,
+};
+use config::schema::{Branch, DESCRIPTION, Leaf};
+use config::secrets::SECRET_MASK;
+use data_encoding::BASE32_DNSSEC;
 use ipnet::IpNet;
 
-use super::tunnel::{self, PUBLIC_ADDRESS_FIELD, SUBNET_FIELD};
+use super::tunnel::{self, PROTOCOL_FIELD, PUBLIC_ADDRESS_FIELD, SUBNET_FIELD};
+use super::vpn_profile::{DEVICES, Profile};
 use crate::change::Change;
 use crate::field::{DESCRIPTION_FIELD, NAME_FIELD};
 use crate::policy::{Exit, denies, words};
@@ -35,9 +44,10 @@ const MAX_SEARCHED_ADDRESSES: usize = 4_096;
 pub(super) static KIND: Kind = Kind {
     name: "vpn-user",
     noun: "VPN user",
-    help: "One device that connects with WireGuard. The first one also adds a tunnel, and a rule that lets its users reach the LAN.",
-    key: NAME_FIELD,
+    help: "One device that connects with WireGuard, IKEv2 or OpenVPN. The first one also adds a tunnel, and a rule that lets its users reach the LAN.",
+    key: Field::typed("name", "Name", &VPN_USER_NAME).required().listed(),
     fields: &[
+        PROTOCOL_FIELD,
         PUBLIC_ADDRESS_FIELD.only_when_new().transient(),
         Field::flag("all-traffic", "Send Internet traffic through the VPN"),
         Field::typed("tunnel", "Tunnel", &config::schema::authority::NAME)
@@ -50,6 +60,9 @@ pub(super) static KIND: Kind = Kind {
         Field::typed("networks", "Networks", &ALLOWED_NETWORK).rare().listed().help("The only prefixes that this user may reach; by default what the tunnel's rules allow, or the LAN if it has none."),
         Field::stored("Enabled", &WIREGUARD_PEER_ENABLED).rare().listed(),
         Field::stored("Public key", &WIREGUARD_PUBLIC_KEY).rare().help("Of a device that has its own key; by default the router makes one."),
+        Field::stored("Expires", &EXPIRES).rare().listed().help("A date such as 2027-03-31, from which the user is refused."),
+        Field::choice("profile", "Profile for", &DEVICES).transient().help("The kind of IKEv2 device. For an IKEv2 or OpenVPN user who exists, this makes the profile again."),
+        Field::typed("password", "Password", &VPN_USER_PASSWORD).rare().help("For IKEv2 or OpenVPN; by default the router makes one, unless the tunnel has RADIUS or takes certificates."),
         SUBNET_FIELD.transient(),
         DESCRIPTION_FIELD,
     ],
@@ -66,8 +79,29 @@ fn network_rule_description(tunnel: &str, user: &str) -> String {
     format!("Networks of {user} in {tunnel}")
 }
 
-fn peers_of(tunnel: &Entry) -> Vec<Entry> {
-    tunnel.below(&[&WIREGUARD, &WIREGUARD_PEER])
+/// The WireGuard peers of `tunnel`, or the users of its server.
+pub(super) fn peers_of(tunnel: &Entry) -> Vec<Entry> {
+    tunnel::listener_of(tunnel).map_or_default(|it| it.all(users_branch(&it)))
+}
+
+fn users_branch(listener: &Entry) -> &'static Branch {
+    if listener.is(&WIREGUARD) {
+        &WIREGUARD_PEER
+    } else {
+        &VPN_USER
+    }
+}
+
+fn address_leaf(peer: &Entry) -> &'static Leaf {
+    if peer.is(&WIREGUARD_PEER) {
+        &ALLOWED_IP
+    } else {
+        &VPN_USER_ADDRESS
+    }
+}
+
+fn addresses_of_peer(peer: &Entry) -> Vec<String> {
+    peer.values(address_leaf(peer))
 }
 
 fn list(site: &Site<'_>) -> Vec<Object> {
@@ -80,7 +114,9 @@ fn list(site: &Site<'_>) -> Vec<Object> {
         let has_rule = described.contains(&internet_rule_description(tunnel.name(), peer.name()));
         Object::read(peer, KIND.fields)
             .with("tunnel", [tunnel.name()])
-            .with("address", peer.values(&ALLOWED_IP))
+            .with("address", addresses_of_peer(peer))
+            .with("protocol", [tunnel::protocol_of(tunnel)])
+            .with("password", peer.values(&VPN_USER_PASSWORD))
             .with("networks", peer.values(&ALLOWED_NETWORK))
             .with("all-traffic", [has_rule || peer.has(&ALLOWED_UPLINK)])
     };
@@ -91,16 +127,21 @@ fn list(site: &Site<'_>) -> Vec<Object> {
         .collect()
 }
 
-/// The only WireGuard tunnel that is not just for sites.
-fn default_tunnel_name(site: &Site<'_>) -> Result<String, String> {
+/// The only tunnel that is not just for sites, and has the `protocol` if one is given.
+fn default_tunnel_name(site: &Site<'_>, protocol: Option<&str>) -> Result<String, String> {
     let mut tunnels = site.router().all(&TUNNEL);
+    let is_first = tunnels.iter().all(|it| it.name() != DEFAULT_TUNNEL_NAME);
     tunnels.retain(|it| {
-        it.child(&WIREGUARD, &[]).exists()
+        tunnel::listener_of(it).is_some()
+            && protocol.is_none_or(|protocol| tunnel::protocol_of(it) == protocol)
             && Some(peers_of(it))
                 .is_some_and(|all| all.is_empty() || all.iter().any(|it| !it.has(&ENDPOINT)))
     });
     match names(&tunnels).as_slice() {
-        [] => Ok(DEFAULT_TUNNEL_NAME.to_owned()),
+        [] => Ok(protocol
+            .filter(|_| !is_first)
+            .unwrap_or(DEFAULT_TUNNEL_NAME)
+            .to_ascii_lowercase()),
         [only] => Ok(only.clone()),
         several => Err(format!(
             "Tunnel: name one of the tunnels {}",
@@ -111,20 +152,26 @@ fn default_tunnel_name(site: &Site<'_>) -> Result<String, String> {
 
 /// Adds the tunnel of `user` if it is missing. Returns it as it was before.
 fn ensure_tunnel(site: &mut Site<'_>, user: &Object) -> Result<Entry, String> {
-    let name = user
-        .one("tunnel")
-        .map_or_else(|| default_tunnel_name(site), |it| Ok(it.to_owned()))?;
+    let name = user.one("tunnel").map_or_else(
+        || default_tunnel_name(site, user.one("protocol")),
+        |it| Ok(it.to_owned()),
+    )?;
     let before = site.router().child(&TUNNEL, &[&name]);
     if !before.exists() {
-        tunnel::add(site, &name, user.one("subnet"))?;
+        tunnel::add(site, &name, user)?;
         site.set(&before, &DESCRIPTION, [TUNNEL_DESCRIPTION]);
-        site.set(
-            &before.child(&WIREGUARD, &[]),
-            &PUBLIC_ADDRESS,
-            user.all("public-address"),
-        );
-    } else if !before.child(&WIREGUARD, &[]).exists() {
-        return Err(format!("tunnel {name} does not use WireGuard"));
+    } else if tunnel::listener_of(&before).is_none() {
+        return Err(format!(
+            "tunnel {name} does not use WireGuard, and is no server for users"
+        ));
+    } else if user
+        .one("protocol")
+        .is_some_and(|it| it != tunnel::protocol_of(&before))
+    {
+        return Err(format!(
+            "Protocol: tunnel {name} uses {}",
+            tunnel::protocol_of(&before)
+        ));
     } else if user
         .one("subnet")
         .is_some_and(|it| parse_prefix(it).as_ref() != subnets_of(&before).first())
@@ -137,20 +184,27 @@ fn ensure_tunnel(site: &mut Site<'_>, user: &Object) -> Result<Entry, String> {
 fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
     let before = ensure_tunnel(site, &change.new)?;
     let tunnel = site.reread(&before);
-    let peer = tunnel
-        .child(&WIREGUARD, &[])
-        .child(&WIREGUARD_PEER, &[&change.new.name]);
-    let key = change
-        .new
-        .one("public-key")
-        .is_none()
+    let listener = tunnel::listener_of(&tunnel).ok_or("the tunnel has no users")?;
+    let (is_wireguard, peer) = (
+        listener.is(&WIREGUARD),
+        listener.child(users_branch(&listener), &[&change.new.name]),
+    );
+    check_fields_fit(&tunnel, is_wireguard, change)?;
+    let key = (is_wireguard && change.new.one("public-key").is_none())
         .then(|| PrivateKey::from_bytes(rand::random()));
     change.new = std::mem::take(&mut change.new)
         .with("public-key", key.as_ref().map(PrivateKey::public_key));
     site.set_fields(&peer, KIND.fields, change);
-    if change.old.is_none() {
-        let addresses = free_addresses(&tunnel)?;
-        site.set(&peer, &ALLOWED_IP, &addresses);
+    if addresses_of_peer(&peer).is_empty() && change.differs_in(&["networks", "all-traffic"]) {
+        let written = |it: &IpNet| {
+            if is_wireguard {
+                it.to_string()
+            } else {
+                it.addr().to_string()
+            }
+        };
+        let addresses: Vec<_> = free_addresses(&tunnel)?.iter().map(written).collect();
+        site.set(&peer, address_leaf(&peer), &addresses);
         change.new = std::mem::take(&mut change.new)
             .with("address", addresses)
             .with("tunnel", [tunnel.name()]);
@@ -164,6 +218,9 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
             before.exists(),
         )?;
     }
+    if !is_wireguard {
+        return finish_server_user(site, &tunnel, &peer, change);
+    }
     if change.old.is_none() || key.is_some() {
         let text = client_file(
             site,
@@ -175,11 +232,109 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         site.reveal(Secret {
             qr_rows: key.map_or_default(|_| qr_rows(&text)),
             text,
+            extension: "conf",
         });
     } else if change.differs_in(&["networks", "all-traffic"]) {
         site.note("The device sends only what AllowedIPs in its file lists. Change that too, or clear the public key for a new file.".to_owned());
     }
     Ok(())
+}
+
+fn check_fields_fit(tunnel: &Entry, is_wireguard: bool, change: &Change) -> Result<(), String> {
+    if is_wireguard {
+        NAME_FIELD.parse(&change.new.name)?;
+    }
+    let foreign: &[_] = if is_wireguard {
+        &["password", "profile"]
+    } else {
+        &["public-key"]
+    };
+    if let Some(field) = foreign.iter().find(|it| change.new.one(it).is_some()) {
+        return Err(format!(
+            "a user of {} has no {field}",
+            tunnel::protocol_of(tunnel)
+        ));
+    }
+    Ok(())
+}
+
+/// Sets the password and routes of an IKEv2 or OpenVPN user, and makes a profile if one is due.
+fn finish_server_user(
+    site: &mut Site<'_>,
+    tunnel: &Entry,
+    user: &Entry,
+    change: &Change,
+) -> Result<(), String> {
+    let (server, new) = (site.parent_of(user), &change.new);
+    let has_other_proof = server.has(&USER_AUTHORITY) || server.child(&RADIUS, &[]).exists();
+    let made = (!has_other_proof && new.one("password").is_none())
+        .then(|| BASE32_DNSSEC.encode(&rand::random::<[u8; 15]>()));
+    if made.is_some() || change.differs("password") {
+        site.set(
+            user,
+            &VPN_USER_PASSWORD,
+            made.as_deref().or_else(|| new.one("password")),
+        );
+    }
+    if change.differs("all-traffic") {
+        site.set(
+            user,
+            &USER_CLIENT_ROUTE,
+            ["0.0.0.0/0", "::/0"]
+                .into_iter()
+                .filter(|_| new.is("all-traffic")),
+        );
+    }
+    if change.old.is_some() && made.is_none() && new.one("profile").is_none() {
+        return Ok(());
+    }
+    let config = with_tls_key(site, &server)?;
+    let (host, valid) = (
+        tunnel::public_host(site, tunnel, new.one("public-address"))?,
+        config.with_dummy_secrets().validate().ok(),
+    );
+    let routers = valid
+        .iter()
+        .flat_map(config::Valid::routers)
+        .filter(|it| it.name.as_str() == site.router().name());
+    let found = routers
+        .flat_map(|it| &it.tunnels)
+        .find(|it| it.name.as_str() == tunnel.name());
+    let profile = found.map(|tunnel| Profile {
+        tunnel,
+        host: &host,
+        user: &new.name,
+        password: made.as_deref(),
+    });
+    match profile.and_then(|it| it.for_device(new.one("profile").unwrap_or_default())) {
+        Some(file) => site.reveal(file),
+        None => site.note("The candidate has errors, so there is no profile. Correct them, and clear the user's password for one.".to_owned()),
+    }
+    Ok(())
+}
+
+/// The candidate, with the real `tls-key` of `server`.
+fn with_tls_key(site: &Site<'_>, server: &Entry) -> Result<config::Candidate, String> {
+    let mut config = site.config().clone();
+    if server
+        .values_with_secrets(&OPENVPN_TLS_KEY)
+        .any(|it| it == SECRET_MASK)
+    {
+        let committed = site.facts.committed.entry(server.path());
+        let key = committed
+            .values_with_secrets(&OPENVPN_TLS_KEY)
+            .next()
+            .filter(|_| site.facts.may_reveal_keys);
+        let key = key.ok_or("the profile has the tunnel's tls-key, which needs the right to change all of the configuration")?;
+        config
+            .apply(&Edit::Set(
+                server.path().clone(),
+                &OPENVPN_TLS_KEY,
+                key.to_owned(),
+            ))
+            .map_err(|it| it.to_string())?;
+    }
+    Ok(config)
 }
 
 /// Whether a user of `tunnel` without networks of their own would reach nothing.
@@ -240,6 +395,9 @@ fn set_access(
                 "A firewall rule lets its users reach {}.",
                 networks.join(", ")
             ));
+            if let Some(server) = tunnel::listener_of(tunnel).filter(|it| !it.is(&WIREGUARD)) {
+                site.set(&server, &CLIENT_ROUTE, &networks);
+            }
             let wanted = site.allowance(
                 way,
                 true,
@@ -264,10 +422,7 @@ fn set_access(
         let reached = [&networks, own_uplinks].concat().join(", ");
         site.note(format!("The router lets the user reach only {reached}."));
     }
-    let conditions = vec![
-        (&SOURCE, peer.values(&ALLOWED_IP)),
-        (&DESTINATION, networks),
-    ];
+    let conditions = vec![(&SOURCE, addresses_of_peer(peer)), (&DESTINATION, networks)];
     let wanted = site
         .allowance(way, false, conditions)
         .filter(|_| is_confined);
@@ -279,7 +434,7 @@ fn set_access(
 fn set_internet_access(site: &mut Site<'_>, tunnel: &str, peer: &Entry, is_wanted: bool) {
     let (description, sources, uplinks) = (
         internet_rule_description(tunnel, peer.name()),
-        peer.values(&ALLOWED_IP),
+        addresses_of_peer(peer),
         site.uplink_names(),
     );
     let ipv4: Vec<_> = sources
@@ -307,7 +462,7 @@ fn free_addresses(tunnel: &Entry) -> Result<Vec<IpNet>, String> {
         .flat_map(|(it, _)| [it.values(&GATEWAY), words([it.name()])].concat());
     let taken = peers_of(tunnel)
         .into_iter()
-        .flat_map(|it| it.values(&ALLOWED_IP))
+        .flat_map(|it| addresses_of_peer(&it))
         .chain(own);
     let taken = IpNet::aggregate(&taken.filter_map(|it| parse_prefix(&it)).collect());
     let free_in = |subnet: IpNet| {
@@ -387,28 +542,10 @@ fn client_file(
 }
 
 fn endpoint(site: &mut Site<'_>, tunnel: &Entry, user: &Object) -> Result<String, String> {
-    let (wireguard, allowed) = (tunnel.child(&WIREGUARD, &[]), tunnel.values(&TUNNEL_UPLINK));
-    let mut host = user
-        .one("public-address")
-        .map(str::to_owned)
-        .or_else(|| wireguard.value(&PUBLIC_ADDRESS));
-    let rank = |uplink: &String| allowed.iter().position(|it| it == uplink);
-    let usable = site
-        .facts
-        .uplink_addresses
-        .iter()
-        .filter(|it| allowed.is_empty() || rank(&it.uplink).is_some());
-    if let Some(uplink) = usable
-        .min_by_key(|it| rank(&it.uplink))
-        .filter(|_| host.is_none())
-    {
-        let address = uplink.address;
-        if !uplink.is_static || matches!(address, IpAddr::V4(ip) if ip.is_private()) {
-            site.note(format!("The endpoint {address} is private or may change. Set the tunnel's public-address to a DNS name."));
-        }
-        host = Some(address.to_string());
-    }
-    let host = host.ok_or("no uplink has an address; name the public address")?;
+    let (wireguard, host) = (
+        tunnel.child(&WIREGUARD, &[]),
+        tunnel::public_host(site, tunnel, user.one("public-address"))?,
+    );
     let port = wireguard
         .value(&LISTEN_PORT)
         .and_then(|it| it.parse().ok())
@@ -434,11 +571,14 @@ fn delete(site: &mut Site<'_>, user: &Object) -> Result<(), String> {
         ));
         return tunnel::delete(site, &tunnel);
     }
-    site.delete(
-        &tunnel
-            .child(&WIREGUARD, &[])
-            .child(&WIREGUARD_PEER, &[&user.name]),
-    );
+    if let Some(peer) = peers_of(&tunnel).iter().find(|it| it.name() == user.name) {
+        site.delete(peer);
+    }
+    if tunnel::listener_of(&tunnel).is_some_and(|it| it.says(&ADMIT_UNLISTED_USERS, "true")) {
+        site.note(
+            "The tunnel admits unlisted users. To refuse this one, disable it instead.".to_owned(),
+        );
+    }
     let mut addresses: Vec<_> = user
         .all("address")
         .iter()

@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::tz::TimeZone;
+
 use super::{Edit, Path};
 use crate::candidate::{Block, Candidate};
 use crate::schema::{
-    Branch, Item, Kind, Leaf, access, bgp, directory, ospf, peer, peer_keys, router, snmp, tunnel,
+    Branch, Item, Kind, Leaf, access, bgp, directory, ospf, peer, peer_keys, remote_access, router,
+    snmp, tunnel,
 };
+use crate::valid::Moment;
 
 /// The lists whose entries log in to the router or connect to it.
-static ACCOUNTS: [&Branch; 6] = [
+static ACCOUNTS: [&Branch; 7] = [
+    &remote_access::VPN_USER,
     &access::BACKUP_RECIPIENT,
     &access::USER,
     &directory::DIRECTORY_GROUP,
@@ -65,6 +70,7 @@ fn label(path: &Path) -> String {
         [_, "access-management", "api-key", name] => format!("API key {name}"),
         [_, "access-management", rest @ ..] => rest.join(" "),
         [.., "tunnel", tunnel, "wireguard", "peer", name] => format!("VPN peer {name} of {tunnel}"),
+        [.., "tunnel", tunnel, _, "user", name] => format!("VPN user {name} of {tunnel}"),
         [.., "snmp", "user", name] => format!("SNMP user {name}"),
         words => words.get(1..).unwrap_or_default().join(" "),
     }
@@ -138,7 +144,10 @@ pub fn roll_back(
         let valid: BTreeSet<_> = valid.flat_map(credential_values).collect();
         pending.retain(|(path, block)| {
             let returns_with_link = is_link(block)
-                || restores_links && block.branch.is_one_of(&[&tunnel::WIREGUARD_PEER]);
+                || restores_links
+                    && block
+                        .branch
+                        .is_one_of(&[&tunnel::WIREGUARD_PEER, &remote_access::VPN_USER]);
             let is_decided = !returns_with_link || newer.has_block_at(&scope(path));
             if is_decided {
                 rollback.keep_revocations(path, block, &newer, &valid);
@@ -165,6 +174,7 @@ fn scope(path: &Path) -> Path {
     let (branch, depth) = (path.branch(), path.steps().len());
     if branch.is_one_of(&[
         &tunnel::WIREGUARD_PEER,
+        &remote_access::VPN_USER,
         &peer::PRE_SHARED_KEY,
         &ospf::MESSAGE_DIGEST_KEY,
     ]) {
@@ -230,6 +240,40 @@ impl Rollback {
             self.copy_leaf(path, enabled, new);
             self.kept.push(format!("{name} stays disabled"));
         }
+
+        if new
+            .and_then(expiry_of)
+            .is_some_and(|new| expiry_of(old).is_none_or(|old| new < old))
+        {
+            self.copy_leaf(path, &tunnel::EXPIRES, new);
+            self.kept.push(format!("{name} keeps its expiry"));
+        }
+        if let Some(new) = new.filter(|it| it.has(&remote_access::SERVER_KEY)) {
+            self.keep_server_revocations(path, old, new);
+        }
+    }
+
+    /// Carries over the revocation lists of a VPN server, and the users that were added only to refuse them.
+    fn keep_server_revocations(&mut self, path: &Path, old: &Block, new: &Block) {
+        let (name, lists) = (label(path), &remote_access::REVOCATION_LIST);
+        if new.has(lists)
+            && old.has(&remote_access::USER_AUTHORITY)
+            && old.value_texts(lists).ne(new.value_texts(lists))
+        {
+            self.copy_leaf(path, lists, Some(new));
+            self.kept
+                .push(format!("{name} keeps its current {}", lists.name));
+        }
+        let is_refusal = |user: &&Block| {
+            old.is_true(&remote_access::ADMIT_UNLISTED_USERS)
+                && !user.is_true(&tunnel::WIREGUARD_PEER_ENABLED)
+                && old.named_entry(user.branch, user.key()).is_none()
+        };
+        for user in new.blocks(&remote_access::VPN_USER).filter(is_refusal) {
+            let path = path.child(user);
+            self.copy_leaf(&path, &tunnel::WIREGUARD_PEER_ENABLED, Some(user));
+            self.kept.push(format!("{} stays disabled", label(&path)));
+        }
     }
 
     fn copy_leaf(&mut self, path: &Path, leaf: &'static Leaf, from: Option<&Block>) {
@@ -282,4 +326,12 @@ impl Rollback {
             let _exists = self.candidate.apply(&Edit::Delete(path));
         }
     }
+}
+
+/// The time from which `user` is refused.
+fn expiry_of(user: &Block) -> Option<jiff::Timestamp> {
+    Some(
+        user.get_if_valid::<Moment>(&tunnel::EXPIRES)?
+            .in_zone(&TimeZone::UTC),
+    )
 }

@@ -123,6 +123,12 @@ section! {
         /// Advertises this router as the next hop of all routes. The default is true for internal neighbors and false
         /// for external ones.
         NEXT_HOP_SELF = flag("next-hop-self").disturbs(Flow);
+        /// The weight of its routes, unless a policy sets one. On this router, the highest one wins before any other
+        /// attribute.
+        NEIGHBOR_WEIGHT = number("weight", 0, 65_535).disturbs(Flow).since(types::ClusterVersion::V18) => weight: Option<u16>;
+        /// Whether private AS numbers (RFC 6996) are removed from the paths that are advertised to it.
+        REMOVE_PRIVATE_AS = flag("remove-private-as").default("false").disturbs(Flow).since(types::ClusterVersion::V18)
+            => removes_private_as: bool;
         /// Filters received routes; by default all are accepted.
         INBOUND_POLICY = leaf("inbound-policy", Kind::Reference("policy")).disturbs(Flow);
         /// Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no

@@ -1,13 +1,20 @@
 //! The upstream resolvers, and the DNS forwarder's domains and static records. Typed names are in lower case, without a
 //! trailing dot.
 
-use std::collections::BTreeMap;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
+use types::ClusterVersion;
+use types::Name;
+
+use super::authority::NAME;
 use super::declare::{flag, leaf, number};
+use super::directory::SERVER_AUTHORITY;
 use super::{Branch, DESCRIPTION, Kind};
 use crate::candidate::Block;
 use crate::problem::Problem;
-use crate::valid::{DnsDomain, DnsRecord, SubnetReference};
+use crate::valid::{Der, DnsDomain, DnsRecord, SubnetReference};
 
 section! {
     /// The DNS forwarder's exceptions to querying the upstream resolvers: domains with their own servers or with local
@@ -19,6 +26,14 @@ section! {
     DNS = container("dns") {
         /// An upstream resolver; by default those of the interfaces with dhcp v4.
         DNS_SERVER = leaf("server", Kind::Address).repeatable();
+        DNS_TLS_SERVER => tls_servers: Vec<DnsTlsServer>;
+        /// Whether the forwarder validates the answers of the upstream resolvers, which must support DNSSEC.
+        DNSSEC = flag("dnssec").default("false").since(ClusterVersion::V18) => validates_dnssec: bool;
+        /// A key that DNSSEC trusts; repeat the line for several. One for the zone "." replaces those of the public root.
+        TRUST_ANCHOR = leaf("trust-anchor", Kind::TrustAnchor).repeatable().since(ClusterVersion::V18) => trust_anchors: Vec<String>;
+        /// Whether private addresses are removed from the answers for names outside all domains and records here.
+        REBIND_PROTECTION = flag("rebind-protection").default("true").since(ClusterVersion::V18) => refuses_private_answers: bool;
+        DNS_BLOCK_LIST => block_lists: Vec<DnsBlockList>;
         DNS_DOMAIN;
         DNS_RECORD;
     }
@@ -34,7 +49,7 @@ section! {
 }
 
 branches! {
-    /// Where the DNS forwarder sends the queries for a domain and its subdomains.
+    /// Where the DNS forwarder sends the queries for a domain and its subdomains. Their answers may have private addresses.
     DNS_DOMAIN = list("domain") {
         /// A fully qualified DNS name.
         DNS_NAME = leaf("name", Kind::HostName);
@@ -76,6 +91,54 @@ branches! {
         MX_OR_SRV_PRIORITY;
         /// The host's share among those of the same priority.
         SRV_WEIGHT = number("weight", 0, 65_535).default("0");
+    }
+}
+
+section! {
+    /// An upstream resolver that is reached by DNS over TLS (RFC 7858).
+    #[non_exhaustive]
+    pub struct DnsTlsServer(block);
+
+    /// An upstream resolver that is reached only by TLS, in place of server.
+    DNS_TLS_SERVER = list("tls-server").since(ClusterVersion::V18) {
+        /// The resolver's address.
+        TLS_SERVER_ADDRESS = leaf("address", Kind::Address) => address: IpAddr;
+        DESCRIPTION;
+        /// The name that the resolver's certificate must have; by default its address.
+        TLS_SERVER_NAME = leaf("host-name", Kind::HostName) => host_name: Option<String>;
+        /// The resolver's TCP port.
+        TLS_SERVER_PORT = number("port", 54, 65_535).default("853") => port: u16;
+        SERVER_AUTHORITY => authorities: Vec<Der>;
+    }
+}
+
+section! {
+    /// Names that the DNS forwarder does not resolve. Each also stands for the names below it.
+    #[non_exhaustive]
+    pub struct DnsBlockList(block);
+
+    /// Domains for which the forwarder answers that they do not exist; at most 16 lists.
+    DNS_BLOCK_LIST = list("block-list").since(ClusterVersion::V18) {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// A list to download: a hosts file, or one domain on each line, also as *.NAME or ||NAME^.
+        BLOCK_LIST_URL = leaf("url", Kind::UrlWithQuery) => url: Option<String>;
+        /// The time between two downloads of the url.
+        BLOCK_LIST_REFRESH_INTERVAL = number("refresh-interval", 5, 604_800).default("86400").unit("s")
+            => refresh_interval: Duration;
+        /// A further domain to block; repeat the line for several.
+        BLOCKED_DOMAIN = leaf("domain", Kind::HostName).repeatable();
+        /// A domain that this list does not block, nor any name below it; repeat the line for several.
+        BLOCK_LIST_EXCEPTION = leaf("exception", Kind::HostName).repeatable();
+        /// A network or tunnel whose queries the list applies to; by default all.
+        BLOCK_LIST_INTERFACE = leaf("interface", Kind::Reference("network-interface")).repeatable() => interfaces: Vec<Name>;
+    }
+
+    derived {
+        /// The typed domains.
+        domains: BTreeSet<String> = block.value_texts(&BLOCKED_DOMAIN).map(canonical_name).collect();
+        /// The domains that are never blocked.
+        exceptions: BTreeSet<String> = block.value_texts(&BLOCK_LIST_EXCEPTION).map(canonical_name).collect();
     }
 }
 

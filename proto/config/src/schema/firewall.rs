@@ -10,10 +10,11 @@ use super::authority::NAME;
 use super::declare::{choice, flag, leaf, number};
 use super::dns::canonical_name;
 use super::host::HOST;
+use super::schedule::SCHEDULE;
 use super::{Branch, ConditionValueKind, DESCRIPTION, Kind, Leaf};
 use crate::candidate::Block;
 use crate::problem::Problem;
-use crate::valid::{AddressMatch, Host, IcmpType, IpProtocol, Negatable, PortMatch};
+use crate::valid::{AddressMatch, Host, IcmpType, IpProtocol, Negatable, PortMatch, Schedule};
 use crate::value::Section;
 
 /// The maximum number of enabled firewall rules.
@@ -36,6 +37,7 @@ section! {
         HOST => hosts: Vec<Host>;
         ADDRESS_SET => address_sets: Vec<AddressSet>;
         PORT_SET => port_sets: Vec<PortSet>;
+        SCHEDULE => schedules: Vec<Schedule>;
         FIREWALL;
     }
 
@@ -79,6 +81,9 @@ section! {
         /// The service or port-forward that delivers the flow.
         RULE_SERVICE = leaf("service", Kind::Reference("service")).disturbs(Flow).since(types::ClusterVersion::V18)
             => service: Option<Name>;
+        /// The times at which the rule is evaluated. Open sessions are decided again when they start and end.
+        RULE_SCHEDULE = leaf("schedule", Kind::Reference("schedule")).disturbs(Flow).since(types::ClusterVersion::V18)
+            => schedule: Option<Name>;
         /// What happens to a matching flow. reject also sends a TCP reset or an ICMP error.
         RULE_ACTION = choice::<RuleAction>("action").required().disturbs(Flow) => action: RuleAction;
         /// Whether the node logs each flow that the rule decides.
@@ -204,8 +209,11 @@ section! {
         NAME => name: Name;
         DESCRIPTION;
         /// Members of the set; repeat the line for several.
-        ADDRESS_SET_MEMBER = leaf("address", Kind::Member(ConditionValueKind::Addresses)).repeatable().disturbs(Flow)
-            => addresses: Vec<AddressMatch>;
+        ADDRESS_SET_MEMBER = leaf("address", Kind::Member(ConditionValueKind::Addresses)).repeatable().disturbs(Flow);
+        /// Further members: the blocks that are never routed on the Internet, other than the private ones (bogons), or
+        /// those of RFC 1918, RFC 6598 and fc00::/7 (private).
+        ADDRESS_SET_BUILT_IN = choice::<BuiltInAddresses>("built-in").repeatable().disturbs(Flow)
+            .since(types::ClusterVersion::V18);
         /// A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.
         ADDRESS_SET_HOST_NAME = leaf("host-name", Kind::HostName).repeatable().disturbs(Flow);
         /// A list of further members to download, with one address, prefix or range on each line.
@@ -216,9 +224,42 @@ section! {
     }
 
     derived {
+        /// The typed and the built-in members.
+        addresses: Vec<AddressMatch> = {
+            let built_in = block.get_all::<BuiltInAddresses>(&ADDRESS_SET_BUILT_IN)?.into_iter();
+            let built_in = built_in.flat_map(BuiltInAddresses::prefixes).map(AddressMatch::Prefix);
+            block.get_all(&ADDRESS_SET_MEMBER)?.into_iter().chain(built_in).collect()
+        };
         /// DNS names whose addresses are members, in lower case and without a trailing dot.
         host_names: Vec<String> =
             block.get_all::<String>(&ADDRESS_SET_HOST_NAME)?.iter().map(|it| canonical_name(it)).collect();
+    }
+}
+
+keywords! {
+    /// A list of address blocks that ships with Tandem.
+    pub enum BuiltInAddresses {
+        /// The special-purpose blocks of IANA that are not globally reachable, and the IPv6 space outside 2000::/3. The
+        /// private blocks are left out, and so are IPv6 link-local and multicast addresses, which uplinks need.
+        Bogons = "bogons",
+        /// The blocks for private networks.
+        Private = "private",
+    }
+}
+
+impl BuiltInAddresses {
+    /// The blocks of the list.
+    pub fn prefixes(self) -> impl Iterator<Item = ipnet::IpNet> {
+        let prefixes = match self {
+            Self::Bogons => {
+                "0.0.0.0/8 127.0.0.0/8 169.254.0.0/16 192.0.0.0/24 192.0.2.0/24 198.18.0.0/15 198.51.100.0/24 \
+                 203.0.113.0/24 224.0.0.0/4 240.0.0.0/4 ::/96 100::/8 200::/7 400::/6 800::/5 1000::/4 2001:2::/48 \
+                 2001:10::/28 2001:db8::/32 3ffe::/16 3fff::/20 4000::/2 8000::/2 c000::/3 e000::/4 f000::/5 f800::/6 \
+                 fe00::/9 fec0::/10"
+            }
+            Self::Private => "10.0.0.0/8 100.64.0.0/10 172.16.0.0/12 192.168.0.0/16 fc00::/7",
+        };
+        prefixes.split(' ').flat_map(str::parse)
     }
 }
 

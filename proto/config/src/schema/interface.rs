@@ -185,6 +185,9 @@ section! {
         BIDIRECTIONAL_NAT => bidirectional_nat: Vec<BidirectionalNat>;
         /// The security of its peer paths; without one it has none.
         INTERFACE_SECURITY_POLICY = leaf("inter-router-security", Kind::Reference("security")).disturbs(Flow);
+        /// The IPv6 address in fe80::/64 that hosts use as their gateway, such as fe80::1; by default a derived one.
+        LINK_LOCAL_ADDRESS = leaf("link-local-address", Kind::Address).disturbs(Interface).since(ClusterVersion::V18)
+            => link_local_address: Option<std::net::Ipv6Addr>;
         DELEGATED_SUBNET;
         /// Whether the active node advertises a default route and the interface's IPv6 prefixes.
         ROUTER_ADVERTISEMENT = flag("router-advertisement").default("false");

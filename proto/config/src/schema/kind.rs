@@ -1,6 +1,7 @@
 //! Value types of leaves, and the errors for invalid values.
 
 pub(crate) mod bit_rate;
+pub(crate) mod calendar;
 mod management;
 pub(crate) mod term;
 pub(crate) mod tunnel;
@@ -91,6 +92,18 @@ pub enum Kind {
     Certificate,
     /// The private key of a certificate in PEM or base64.
     CertificateKey,
+    /// An X.509 certificate revocation list in PEM or base64.
+    RevocationList,
+    /// A static key of OpenVPN, as hexadecimal digits or as its file in base64.
+    StaticKey,
+    /// A DS record of DNSSEC.
+    TrustAnchor,
+    /// The name of a zone in the IANA time zone database.
+    TimeZone,
+    /// A date, with an optional time and offset.
+    Moment,
+    /// A range of times on some days of the week or of the year.
+    Period,
     /// A mail address without a display name.
     MailAddress,
     /// An X25519 public key of age.
@@ -139,6 +152,7 @@ impl Kind {
     }
 
     /// Checks that `text` is a valid value of this type.
+    #[expect(clippy::too_many_lines, reason = "one arm for each type")]
     pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         match *self {
             Self::Flag => check_flag(text),
@@ -183,6 +197,12 @@ impl Kind {
             Self::AddressOrHostName => tunnel::check_address_or_host_name(text),
             Self::Certificate => tunnel::check_certificate(text),
             Self::CertificateKey => tunnel::check_certificate_key(text),
+            Self::RevocationList => tunnel::check_revocation_list(text),
+            Self::StaticKey => tunnel::check_static_key(text),
+            Self::TrustAnchor => management::check_trust_anchor(text),
+            Self::TimeZone => calendar::check_time_zone(text),
+            Self::Moment => calendar::check_moment(text),
+            Self::Period => calendar::check_period(text),
             Self::MailAddress => management::check_mail_address(text),
             Self::AgeRecipient => management::check_age_recipient(text),
             Self::Proposal => tunnel::parse_proposal(text).map(drop),
@@ -231,6 +251,12 @@ impl Kind {
             Self::PrivateKey | Self::CertificateKey => "private key in base64".to_owned(),
             Self::AddressOrHostName => "IP address, DNS name".to_owned(),
             Self::Certificate => "certificate in base64".to_owned(),
+            Self::RevocationList => "revocation list in base64".to_owned(),
+            Self::StaticKey => "key file in base64".to_owned(),
+            Self::TrustAnchor => "ZONE,KEY-TAG,ALGORITHM,DIGEST-TYPE,DIGEST".to_owned(),
+            Self::TimeZone => "time zone: Europe/Berlin".to_owned(),
+            Self::Moment => "date: 2027-03-31, 2027-03-31T18:00, 2027-03-31T18:00+02:00".to_owned(),
+            Self::Period => "days and times: mon-fri,sun 08:00-17:30".to_owned(),
             Self::MailAddress => "mail address".to_owned(),
             Self::AgeRecipient => "age1…".to_owned(),
             Self::Proposal => "algorithms, joined by -".to_owned(),
@@ -258,6 +284,7 @@ impl Kind {
                 | Self::TotpSecret
                 | Self::PrivateKey
                 | Self::CertificateKey
+                | Self::StaticKey
                 | Self::Credential
                 | Self::Hash(_)
         )

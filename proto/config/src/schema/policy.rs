@@ -1,6 +1,9 @@
 //! `authority router routing policy`: route filters and attributes.
 
+use core::ops::RangeInclusive;
+
 use ipnet::IpNet;
+use types::ClusterVersion;
 
 use super::ChangeImpact::Flow;
 use super::authority::NAME;
@@ -48,14 +51,18 @@ section! {
         PATH_ATTRIBUTES => set_attributes: BgpPathAttributes;
         /// Communities that are added to those of the route.
         ADD_COMMUNITY = leaf("community", Kind::Text).repeatable().disturbs(Flow) => added_communities: Vec<String>;
+        /// The weight of received routes. On this router, the highest one wins before any other attribute.
+        ROUTE_WEIGHT = number("weight", 0, 65_535).disturbs(Flow).since(ClusterVersion::V18) => weight: Option<u16>;
+        /// An autonomous system that is removed from the AS path; repeat the line for several.
+        REMOVED_AS = number("remove-as", 1, 4_294_967_294).repeatable().disturbs(Flow).since(ClusterVersion::V18) => removed_systems: Vec<u32>;
     }
 
     derived {
-        /// The prefixes to match, each with the maximum length of more specific prefixes that also match. Empty matches
-        /// all routes.
-        prefixes_with_max_len: Vec<(IpNet, u8)> = block.map_blocks(&MATCH, |it| {
+        /// The prefixes to match, each with the lengths of the prefixes within it that match. Empty matches all routes.
+        prefixes_with_lengths: Vec<(IpNet, RangeInclusive<u8>)> = block.map_blocks(&MATCH, |it| {
             let prefix: IpNet = it.get(&PREFIX)?;
-            Ok((prefix, it.find(&MAX_PREFIX_LENGTH)?.unwrap_or(prefix.prefix_len())))
+            let shortest = it.find(&MIN_PREFIX_LENGTH)?.unwrap_or(prefix.prefix_len());
+            Ok((prefix, shortest..=it.find(&MAX_PREFIX_LENGTH)?.unwrap_or(shortest)))
         })?;
     }
 }
@@ -66,6 +73,8 @@ branches! {
         /// The destination of a route.
         PREFIX = leaf("prefix", Kind::Prefix).disturbs(Flow);
         DESCRIPTION;
+        /// Only the prefixes within it that have this length, or with up-to at least this length.
+        MIN_PREFIX_LENGTH = number("from", 0, 128).disturbs(Flow).since(ClusterVersion::V18);
         /// And all longer prefixes within it, up to this length.
         MAX_PREFIX_LENGTH = number("up-to", 0, 128).disturbs(Flow);
     }

@@ -11,6 +11,7 @@ use super::alarm::OVERLOAD_ALARM_THRESHOLDS;
 use super::api::API;
 use super::authority::NAME;
 use super::backup::BACKUP;
+use super::broadcast_relay::BROADCAST_RELAY;
 use super::declare::{flag, leaf, number};
 use super::dns::{DNS, DNS_SERVER};
 use super::dynamic_dns::DYNAMIC_DNS;
@@ -35,9 +36,9 @@ use crate::candidate::Block;
 use crate::key_pair::PrivateKey;
 use crate::problem::Problem;
 use crate::valid::{
-    Adjacency, Api, Backups, Collector, DnsOverrides, DynamicDns, IgmpMldInterface, Monitoring,
-    NatPool, NatRule, Node, Notifications, Peer, RedundancyGroup, RoutingProtocols, ServiceRoute,
-    Snmp, StaticRoute, Time, Tunnel,
+    Adjacency, Api, Backups, BroadcastRelay, Collector, DnsOverrides, DynamicDns, IgmpMldInterface,
+    Monitoring, NatPool, NatRule, Node, Notifications, Peer, RedundancyGroup, RoutingProtocols,
+    ServiceRoute, Snmp, StaticRoute, Time, Tunnel,
 };
 use crate::validate::peer::peering_name;
 use crate::validate::view;
@@ -74,6 +75,7 @@ section! {
         OVERLOAD_ALARM_THRESHOLDS;
         SYSTEM;
         DNS => dns: DnsOverrides;
+        BROADCAST_RELAY => broadcast_relays: Vec<BroadcastRelay>;
         TUNNEL => tunnels: Vec<Tunnel>;
         NODE;
     }
@@ -114,7 +116,8 @@ section! {
         /// Limits of the session table.
         session_limits: SessionLimits = block.field(&SESSIONS)?;
         /// Upstream DNS resolvers.
-        upstream_dns_servers: Vec<IpAddr> = block.child_or_self(&DNS).get_all(&DNS_SERVER)?;
+        upstream_dns_servers: Vec<IpAddr> = block.child_or_self(&DNS).get_all(&DNS_SERVER)?.into_iter()
+            .chain(dns.tls_servers.iter().map(|it| it.address)).collect();
         /// The service-routes, which determine where each service's sessions go; routes of disabled services are left
         /// out.
         service_routes: Vec<ServiceRoute> =

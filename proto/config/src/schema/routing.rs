@@ -183,7 +183,8 @@ section! {
 }
 
 branches! {
-    /// The next-hop is on this interface's link, or without one the destinations are; one entry for each node.
+    /// The next-hop is on this interface's link, or without one the destinations are; one entry for each node. Several
+    /// tunnels share the sessions.
     NEXT_HOP_INTERFACE = list("next-hop-interface").keys(2) {
         /// The node that has the network-interface.
         EGRESS_INTERFACE_NODE = leaf("node", Kind::Reference("node")).disturbs(Flow);
@@ -206,7 +207,7 @@ pub enum StaticRouteTarget {
     },
     /// Packets go to this next hop, which is resolved through another route.
     Recursive(IpAddr),
-    /// Packets go directly to their destination, on these interfaces; one per node.
+    /// Packets go directly to their destination, on these interfaces; one per node, or several tunnels.
     OnLink(Vec<NodeInterface>),
     /// The packets are dropped.
     Blackhole,

@@ -1,4 +1,4 @@
-//! `authority router tunnel`: WireGuard and IPsec tunnels.
+//! `authority router tunnel`: all tunnels, and the settings of WireGuard and of IPsec between sites.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -15,9 +15,13 @@ use super::interface::{
     DNS_FORWARDER, ENFORCED_MSS, GATEWAY, INTERFACE_TENANT, IP_ADDRESS, PREFIX_LENGTH, SOURCE_NAT,
 };
 use super::nat::BIDIRECTIONAL_NAT;
-use super::{DESCRIPTION, Kind, Leaf};
+use super::openvpn::{OPENVPN_CLIENT, OPENVPN_SERVER};
+use super::remote_access::IKEV2_SERVER;
+use super::{Branch, DESCRIPTION, Kind, Leaf};
 use crate::key_pair::{PrivateKey, PublicKey};
-use crate::valid::{Der, IpsecAuthentication, TunnelHost, TunnelProtocol};
+use crate::valid::{
+    Der, Ikev2Server, IpsecAuthentication, Moment, OpenVpnServer, TunnelHost, TunnelProtocol,
+};
 use crate::validate::tunnel::{global_id_of, mtu_of};
 use crate::value::Value;
 
@@ -47,7 +51,7 @@ section! {
         /// Number of the interface (GIID); a tunnel also takes the next one. By default derived from its name.
         TUNNEL_GLOBAL_ID = number("global-id", 1, 65_534).disturbs(Interface);
         INTERFACE_TENANT;
-        /// Largest IP packet inside the tunnel; by default 1420 for WireGuard and 1400 for IPsec.
+        /// Largest IP packet inside the tunnel; by default 1420 for WireGuard and 1400 for the others.
         TUNNEL_MTU = number("mtu", 1_280, 9_000).unit("bytes").disturbs(Interface);
         /// Upper bound for the MSS option of TCP connections through this tunnel; automatic derives it from the MTU.
         TUNNEL_ENFORCED_MSS = leaf("enforced-mss", ENFORCED_MSS.kind).default("automatic").unit("bytes").disturbs(Flow);
@@ -65,6 +69,9 @@ section! {
         HOST_SERVICE;
         WIREGUARD;
         IPSEC;
+        IKEV2_SERVER;
+        OPENVPN_SERVER;
+        OPENVPN_CLIENT;
     }
 
     derived {
@@ -75,12 +82,28 @@ section! {
         /// The largest IP packet inside the tunnel.
         mtu: u16 = mtu_of(block);
         /// The VPN protocol and its settings.
-        protocol: TunnelProtocol = match block.field(&IPSEC)? {
-            Some(ipsec) => TunnelProtocol::Ipsec(Box::new(ipsec)),
-            None => TunnelProtocol::WireGuard(block.field(&WIREGUARD)?),
+        protocol: TunnelProtocol = if let Some(ipsec) = block.field(&IPSEC)? {
+            TunnelProtocol::Ipsec(Box::new(ipsec))
+        } else if let Some(server) = block.block(&IKEV2_SERVER) {
+            TunnelProtocol::Ikev2Server(Box::new(Ikev2Server::from_block(server, block)?))
+        } else if let Some(server) = block.block(&OPENVPN_SERVER) {
+            TunnelProtocol::OpenVpnServer(Box::new(OpenVpnServer::from_block(server, block)?))
+        } else if let Some(client) = block.field(&OPENVPN_CLIENT)? {
+            TunnelProtocol::OpenVpnClient(Box::new(client))
+        } else {
+            TunnelProtocol::WireGuard(block.field(&WIREGUARD)?)
         };
     }
 }
+
+/// The blocks of which a tunnel has exactly one.
+pub static TUNNEL_PROTOCOLS: [&Branch; 5] = [
+    &WIREGUARD,
+    &IPSEC,
+    &IKEV2_SERVER,
+    &OPENVPN_SERVER,
+    &OPENVPN_CLIENT,
+];
 
 branches! {
     /// The router's address inside the tunnel, with its subnet. Addresses in 169.254.0.0/16 are allowed.
@@ -130,7 +153,7 @@ section! {
     WIREGUARD_PEER = list("peer") {
         NAME => name: Name;
         DESCRIPTION;
-        /// Whether the peer may connect. Traffic for a disabled peer is dropped.
+        /// Whether it may connect. Otherwise its connection ends, and traffic for it is dropped.
         WIREGUARD_PEER_ENABLED = flag("enabled").default("true").disturbs(Flow);
         /// The peer's public key.
         WIREGUARD_PUBLIC_KEY = leaf("public-key", Kind::PublicKey).required().disturbs(Flow) => public_key: PublicKey;
@@ -139,13 +162,15 @@ section! {
             => pre_shared_key: Option<PrivateKey>;
         /// Addresses that the peer may send from, and whose packets it receives.
         ALLOWED_IP = leaf("allowed-ip", Kind::Prefix).at_least_one().disturbs(Flow) => allowed_ips: Vec<IpNet>;
-        /// A network that the peer may reach. With this or allowed-uplink, no firewall rule or service lets it reach
+        /// A network that it may reach. With this or allowed-uplink, no firewall rule or service lets it reach
         /// anything else.
         ALLOWED_NETWORK = leaf("allowed-network", Kind::Prefix).repeatable().disturbs(Flow).since(ClusterVersion::V18)
             => allowed_networks: Vec<IpNet>;
-        /// An interface through which the peer may reach any address, besides its allowed-network.
+        /// An interface through which it may reach any address, besides its allowed-network.
         ALLOWED_UPLINK = leaf("allowed-uplink", Kind::Reference("network-interface")).repeatable().disturbs(Flow)
             .since(ClusterVersion::V18) => allowed_uplinks: Vec<Name>;
+        /// The time from which access is refused. A date stands for its start, in UTC.
+        EXPIRES = leaf("expires", Kind::Moment).disturbs(Flow).since(ClusterVersion::V18) => expiry: Option<Moment>;
         /// Where the router contacts the peer. Without it, the peer must connect first, and its absence is no fault.
         ENDPOINT = leaf("endpoint", Kind::AddressOrHostName).disturbs(Flow) => endpoint: Option<TunnelHost>;
         /// The UDP port of the endpoint.
@@ -163,11 +188,11 @@ section! {
 }
 
 section! {
-    /// The settings of a route-based IKEv2 tunnel.
+    /// The settings of an IKEv2 tunnel to one peer.
     #[non_exhaustive]
     pub struct Ipsec(block);
 
-    /// Makes this a route-based IKEv2 tunnel to one peer.
+    /// Makes this an IKEv2 tunnel to one peer. It is route-based, unless it has a subnet-pair.
     IPSEC = container("ipsec") {
         /// The peer's public address. One tunnel per uplink may omit it, and then waits for a peer with its remote-id.
         REMOTE_ADDRESS = leaf("remote-address", Kind::AddressOrHostName).disturbs(Interface)
@@ -206,6 +231,7 @@ section! {
         /// Whether ESP travels in UDP even without a NAT, for paths that drop IP protocol 50.
         FORCE_UDP_ENCAPSULATION = flag("force-udp-encapsulation").default("false").disturbs(Interface)
             => forces_udp_encapsulation: bool;
+        SUBNET_PAIR => subnet_pairs: Vec<SubnetPair>;
     }
 
     derived {
@@ -218,6 +244,22 @@ section! {
                 authorities: block.get_all(&CA_CERTIFICATE)?,
             },
         };
+    }
+}
+
+section! {
+    /// The traffic selectors of one child SA.
+    #[non_exhaustive]
+    pub struct SubnetPair(block);
+
+    /// Two networks with a security association of their own, as a policy-based peer expects; at most 256.
+    SUBNET_PAIR = list("subnet-pair").since(ClusterVersion::V18) {
+        NAME => name: Name;
+        DESCRIPTION;
+        /// The network at this end, as the peer sees it after NAT.
+        PAIR_LOCAL_NETWORK = leaf("local-network", Kind::Prefix).required().disturbs(Interface) => local: IpNet;
+        /// The network at the far end. It is routed into the tunnel, and never to an uplink.
+        PAIR_REMOTE_NETWORK = leaf("remote-network", Kind::Prefix).required().disturbs(Interface) => remote: IpNet;
     }
 }
 

@@ -16,7 +16,8 @@ impl DnsOverrides {
     }
 }
 
-pub(crate) fn name_and_parent_domains(name: &str) -> impl Iterator<Item = &str> {
+/// `name`, and then each domain that contains it.
+pub fn name_and_parent_domains(name: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(name), |it| Some(it.split_once('.')?.1))
 }
 

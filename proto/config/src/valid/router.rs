@@ -5,6 +5,19 @@ use types::{Giid, Name};
 use super::{Node, Router};
 
 impl Router {
+    /// The domains of the time servers, which must resolve while the clock is wrong. Debian's default is one of them.
+    pub fn time_server_domains(&self) -> Vec<String> {
+        let configured = self
+            .time
+            .servers
+            .iter()
+            .filter(|it| it.parse::<std::net::IpAddr>().is_err());
+        configured
+            .map(|it| crate::schema::dns::canonical_name(it))
+            .chain(["pool.ntp.org".to_owned()])
+            .collect()
+    }
+
     /// Finds a node by name, as given in `node.toml`.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name.as_str() == name)

@@ -60,6 +60,8 @@ pub struct UplinkLeases {
     /// The resolvers of each interface's last PPPoE session. The router uses them while it has no other IPv4 resolver,
     /// so that its DHCP server offers resolvers during an outage.
     pub last_pppoe_resolvers: BTreeMap<Giid, Vec<Ipv4Addr>>,
+    /// The addresses that OpenVPN servers have last assigned to the tunnels that are their clients.
+    pub tunnel_addresses: BTreeMap<Giid, Vec<IpAddr>>,
 }
 
 impl UplinkLeases {
@@ -97,6 +99,11 @@ impl Router {
             router.add_ipv6_lease(*giid, lease, learns_resolvers);
         }
         router.add_delegated_prefixes();
+        for (giid, addresses) in &leases.tunnel_addresses {
+            for address in addresses {
+                router.add_tunnel_address(*giid, *address);
+            }
+        }
         router
     }
 

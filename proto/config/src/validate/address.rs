@@ -13,14 +13,22 @@ use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::host_service::HOST_SERVICE;
 use crate::schema::interface::{
-    DNS_FORWARDER, GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH,
-    SOURCE_NAT,
+    DNS_FORWARDER, GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, LINK_LOCAL_ADDRESS, PER_NODE_IP_ADDRESS,
+    PREFIX_LENGTH, SOURCE_NAT,
 };
+
+use crate::schema::openvpn::OPENVPN_CLIENT;
+use crate::schema::tunnel::TUNNEL;
+use crate::schema::uplink::{IPV6_CLIENT, PPPOE};
 
 pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         if interface.is_tunnel {
-            check_tunnel_addresses(interface, findings);
+            // An OpenVPN server assigns the address of its client.
+            let tunnel = router.block.named_entry(&TUNNEL, interface.name);
+            if tunnel.is_none_or(|it| it.block(&OPENVPN_CLIENT).is_none()) {
+                check_tunnel_addresses(interface, findings);
+            }
         } else if interface.addresses.is_empty()
             && !interface.has_delegated_address()
             && !super::uplink::leases_any_address(interface.block)
@@ -33,11 +41,36 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
             check_address(router, interface, address, findings);
         }
         check_per_node_addresses(router, interface, findings);
+        check_link_local_address(interface, findings);
     }
     for node in &router.nodes {
         check_subnet_overlaps(node, findings);
     }
     check_duplicate_addresses(router, findings);
+}
+
+fn check_link_local_address(interface: &Interface<'_>, findings: &mut Findings) {
+    let block = interface.block;
+    let Some(ip) = block.get_if_valid::<IpAddr>(&LINK_LOCAL_ADDRESS) else {
+        return;
+    };
+    let (reason, next_step) = if !matches!(ip, IpAddr::V6(ip) if ip.to_bits() >> 64 == 0xfe80 << 48 && ip.to_bits() << 64 != 0)
+    {
+        (
+            "it is not a host's address in fe80::/64",
+            "type one such as fe80::1",
+        )
+    } else if block.block(&IPV6_CLIENT).is_some() || block.block(&PPPOE).is_some() {
+        ("the client of an uplink chooses its own", "leave it out")
+    } else if interface.addresses.iter().any(|it| it.gateway == Some(ip)) {
+        (
+            "it is the address of the gateway",
+            "type the router's own address",
+        )
+    } else {
+        return;
+    };
+    findings.error(block.leaf_problem(&LINK_LOCAL_ADDRESS, reason, next_step));
 }
 
 /// Checks the settings of a tunnel that need an address. Forwarding needs none.
@@ -141,7 +174,7 @@ pub(super) fn check_host_address(
     }
 }
 
-pub(super) fn unusable_address_reason(ip: IpAddr) -> Option<&'static str> {
+pub(crate) fn unusable_address_reason(ip: IpAddr) -> Option<&'static str> {
     if ip.is_unspecified() {
         Some("it is the unspecified address")
     } else if ip.is_loopback() {
@@ -153,7 +186,7 @@ pub(super) fn unusable_address_reason(ip: IpAddr) -> Option<&'static str> {
             IpAddr::V4(v4) if v4.is_broadcast() => Some("it is the limited broadcast address"),
             IpAddr::V4(v4) if v4.octets().starts_with(&[0]) => Some("0.0.0.0/8 has no hosts"),
             IpAddr::V6(v6) if v6.is_unicast_link_local() => {
-                Some("link-local addresses are derived from the MAC address, never typed")
+                Some("a link-local address belongs into link-local-address")
             }
             IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => {
                 Some("an IPv4-mapped address is not valid on a link")

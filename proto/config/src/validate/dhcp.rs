@@ -13,7 +13,7 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS};
 use crate::schema::dhcp::{DHCP_SERVER, DHCP_SERVER_SETTINGS, dhcp_server_entries, is_client};
-use crate::schema::dns::{DNS, DNS_SERVER};
+use crate::schema::dns::{DNS, DNS_SERVER, DNS_TLS_SERVER};
 use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
 use crate::schema::interface::{DHCP_CLIENT, DHCP_RELAY, DNS_FORWARDER, SOURCE_NAT};
 use crate::schema::{Item, Leaf};
@@ -24,8 +24,9 @@ const MAX_SERVERS_PER_LIST: usize = 8;
 pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);
     check_server_addresses(router, dns, &DNS_SERVER, findings);
-    let has_resolvers =
-        dns.has(&DNS_SERVER) || router.interfaces().any(|it| leases_any_address(it.block));
+    let has_resolvers = dns.has(&DNS_SERVER)
+        || dns.block(&DNS_TLS_SERVER).is_some()
+        || router.interfaces().any(|it| leases_any_address(it.block));
     for interface in router.interfaces() {
         let block = interface.block;
         check_single_dhcp_role(interface, findings);

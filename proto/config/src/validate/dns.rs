@@ -3,25 +3,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dhcp::check_server_addresses;
+use super::references::check_interface_names;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::dhcp::DOMAIN_NAME;
 use crate::schema::dns::{
-    CNAME_TARGET, DNS, DNS_DOMAIN, DNS_DOMAIN_LOCAL_ONLY, DNS_DOMAIN_SERVER, DNS_RECORD,
-    RECORD_ADDRESS, TXT_RECORD_TEXT, canonical_name,
+    BLOCK_LIST_INTERFACE, BLOCK_LIST_URL, BLOCKED_DOMAIN, CNAME_TARGET, DNS, DNS_BLOCK_LIST,
+    DNS_DOMAIN, DNS_DOMAIN_LOCAL_ONLY, DNS_DOMAIN_SERVER, DNS_RECORD, DNS_SERVER, DNS_TLS_SERVER,
+    DNSSEC, RECORD_ADDRESS, TLS_SERVER_ADDRESS, TRUST_ANCHOR, TXT_RECORD_TEXT, canonical_name,
 };
 use crate::schema::interface::DNS_FORWARDER;
 use crate::schema::{Branch, InvalidValue};
 use crate::valid::name_and_parent_domains;
 
 const MAX_DOMAINS: usize = 256;
+const MAX_BLOCK_LISTS: usize = 16;
+const MAX_TLS_SERVERS: usize = 8;
 const MAX_RECORD_NAMES: usize = 4_096;
 /// The size of one character string (RFC 1035 §3.3).
 const MAX_TXT_STRING_BYTES: usize = 255;
 
 pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);
+    check_protection(router, dns, findings);
     let domains = check_and_index_by_name(dns, &DNS_DOMAIN, MAX_DOMAINS, findings);
     for entry in domains.values() {
         check_server_addresses(router, entry, &DNS_DOMAIN_SERVER, findings);
@@ -49,6 +54,43 @@ pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
     for entry in records.values() {
         check_record(entry, findings);
         check_alias_target(entry, &records, &dhcp_domains, findings);
+    }
+}
+
+fn check_protection(router: &Router<'_>, dns: &Block, findings: &mut Findings) {
+    for (list, limit) in [
+        (&DNS_BLOCK_LIST, MAX_BLOCK_LISTS),
+        (&DNS_TLS_SERVER, MAX_TLS_SERVERS),
+    ] {
+        if let Some(extra) = dns.blocks(list).nth(limit) {
+            findings.error(
+                extra.block_problem(format!("there are more than {limit} of them"), "remove one"),
+            );
+        }
+    }
+    for server in dns.blocks(&DNS_TLS_SERVER) {
+        check_server_addresses(router, server, &TLS_SERVER_ADDRESS, findings);
+    }
+    if dns.has(&DNS_SERVER) && dns.block(&DNS_TLS_SERVER).is_some() {
+        let reason = "it would get queries in the clear, although there is a tls-server";
+        findings.error(dns.leaf_problem(
+            &DNS_SERVER,
+            reason,
+            "delete it, or make it the server of a domain",
+        ));
+    }
+    if dns.has(&TRUST_ANCHOR) && !dns.is_true(&DNSSEC) {
+        findings.add_warning(dns.leaf_problem(
+            &TRUST_ANCHOR,
+            "it has no effect without dnssec",
+            "set dnssec true",
+        ));
+    }
+    for list in dns.blocks(&DNS_BLOCK_LIST) {
+        check_interface_names(router, list, &BLOCK_LIST_INTERFACE, findings);
+        if !list.has(&BLOCK_LIST_URL) && !list.has(&BLOCKED_DOMAIN) {
+            findings.error(list.block_problem("the list is empty", "add a url or a domain"));
+        }
     }
 }
 

@@ -16,14 +16,16 @@ use crate::schema::firewall::{
     DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL, ICMP_TYPE, INGRESS_INTERFACE,
     MAX_ADDRESS_SET_HOST_NAMES, MAX_FETCHED_ADDRESS_SETS, MAX_RULES, MAX_SET_NESTING_DEPTH,
     PORT_SET, PORT_SET_MEMBER, PROTOCOL, RATE_LIMIT, RATE_LIMIT_SCOPE, REACHABILITY_ASSERTION,
-    RULE, RULE_ACTION, RULE_ENABLED, RULE_SERVICE, SOURCE, SOURCE_PORT, TENANT,
+    RULE, RULE_ACTION, RULE_ENABLED, RULE_SCHEDULE, RULE_SERVICE, SOURCE, SOURCE_PORT, TENANT,
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{ParseCondition, parse_set_name};
 use crate::schema::nat::NAT_RULE;
+use crate::schema::schedule::{SCHEDULE, SCHEDULE_END, SCHEDULE_START, TIME_ZONE};
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
 use crate::valid::{
-    AddressMatch, AssertionExpectation, IcmpType, IpProtocol, Negatable, PortMatch, RuleAction,
+    AddressMatch, AssertionExpectation, IcmpType, IpProtocol, Moment, Negatable, PortMatch,
+    RuleAction,
 };
 
 /// The names of the tenants, interfaces and sets that firewall conditions may refer to.
@@ -57,6 +59,9 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
     check_set_names_and_nesting(authority, (&ADDRESS_SET, &ADDRESS_SET_MEMBER), findings);
     check_set_names_and_nesting(authority, (&PORT_SET, &PORT_SET_MEMBER), findings);
     check_url_and_dns_set_limits(authority, findings);
+    for schedule in authority.blocks(&SCHEDULE) {
+        check_schedule(schedule, findings);
+    }
     for rule in routers.iter().flat_map(|it| it.block.blocks(&NAT_RULE)) {
         known.check_conditions(rule, findings);
         check_ports_match_protocols(rule, findings);
@@ -80,6 +85,7 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
             (authority, &authority::SERVICE),
             findings,
         );
+        check_reference(rule, &RULE_SCHEDULE, (authority, &SCHEDULE), findings);
     }
     for assertion in firewall.blocks(&REACHABILITY_ASSERTION) {
         if assertion.get_if_valid(&ASSERTION_EXPECTATION) == Some(AssertionExpectation::Always)
@@ -236,6 +242,26 @@ fn check_ports_match_protocols(block: &Block, findings: &mut Findings) {
         };
         let fault = InvalidValue::new(reason, "use one entry for each protocol");
         findings.error(block.invalid_value_problem(&PROTOCOL, word, fault));
+    }
+}
+
+fn check_schedule(schedule: &Block, findings: &mut Findings) {
+    let time = |leaf| {
+        Some(
+            schedule
+                .get_if_valid::<Moment>(leaf)?
+                .in_zone(&schedule.get_if_valid(&TIME_ZONE)?),
+        )
+    };
+    if time(&SCHEDULE_START)
+        .zip(time(&SCHEDULE_END))
+        .is_some_and(|(start, end)| end <= start)
+    {
+        findings.error(schedule.leaf_problem(
+            &SCHEDULE_END,
+            "it is not after starts",
+            "type a later time; a date stands for its start",
+        ));
     }
 }
 

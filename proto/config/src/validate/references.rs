@@ -1,5 +1,6 @@
 //! Resolves names that refer to other configuration entries, and formats entries for error messages.
 
+use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::{Branch, InvalidValue, Leaf};
@@ -25,6 +26,28 @@ pub(super) fn check_reference(
             let fault = InvalidValue::new(
                 format!("there is no {} of this name", list.name),
                 "correct the name, or add the entry",
+            );
+            findings.error(block.invalid_value_problem(leaf, word, fault));
+        }
+    }
+}
+
+/// Reports each value of `leaf` that names no network-interface or tunnel of `router`.
+pub(super) fn check_interface_names(
+    router: &Router<'_>,
+    block: &Block,
+    leaf: &'static Leaf,
+    findings: &mut Findings,
+) {
+    for word in block.leaf_values(leaf) {
+        let mut names = router
+            .nodes
+            .iter()
+            .flat_map(Node::configured_interface_names);
+        if !names.any(|it| it == word.text) {
+            let fault = InvalidValue::new(
+                "there is no network-interface of this name",
+                "correct the name",
             );
             findings.error(block.invalid_value_problem(leaf, word, fault));
         }

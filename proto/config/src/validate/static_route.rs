@@ -147,15 +147,25 @@ fn check_gateway_interfaces(
 
 fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let mut nodes: Vec<&str> = Vec::new();
+    let is_tunnel = |hop| {
+        router
+            .named_interface(hop, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE)
+            .is_ok_and(|it| it.is_tunnel)
+    };
+    let shares_load =
+        !route.has(&STATIC_NEXT_HOP) && route.blocks(&NEXT_HOP_INTERFACE).all(is_tunnel);
+    if shares_load && route.blocks(&NEXT_HOP_INTERFACE).count() > router.nodes.len() {
+        findings.require_cluster_version(types::ClusterVersion::V18, route, "several tunnels");
+    }
     for hop in route.blocks(&NEXT_HOP_INTERFACE) {
         let found = router.named_interface(hop, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE);
         match found {
-            Ok(interface) if nodes.contains(&interface.node) => findings.error(hop.block_problem(
+            Ok(interface) if !shares_load && nodes.contains(&interface.node) => findings.error(hop.block_problem(
                 format!(
                     "node {} has an interface for this route already",
                     interface.node
                 ),
-                "keep one for each node",
+                "keep one for each node; only tunnels can share a route, and only without a next-hop",
             )),
             Ok(interface) => nodes.push(interface.node),
             Err(problem) => findings.error(problem),

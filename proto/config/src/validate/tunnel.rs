@@ -2,6 +2,7 @@
 
 mod interface;
 mod ipsec;
+mod remote_access;
 mod wireguard;
 
 use ipnet::IpNet;
@@ -12,7 +13,7 @@ use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::tunnel::{
-    IPSEC, MAX_TUNNELS, REMOTE_NETWORK, TUNNEL, TUNNEL_GLOBAL_ID, TUNNEL_UPLINK, WIREGUARD,
+    MAX_TUNNELS, REMOTE_NETWORK, TUNNEL, TUNNEL_GLOBAL_ID, TUNNEL_PROTOCOLS, TUNNEL_UPLINK,
 };
 use crate::schema::{InvalidValue, Leaf};
 use crate::value::Value as _;
@@ -24,10 +25,15 @@ pub(super) fn check_tunnels(router: &Router<'_>, findings: &mut Findings) {
             .error(excess.block_problem(reason, "put several WireGuard peers into one tunnel"));
     }
     for tunnel in router.block.blocks(&TUNNEL) {
-        if tunnel.block(&WIREGUARD).is_some() == tunnel.block(&IPSEC).is_some() {
+        if TUNNEL_PROTOCOLS
+            .iter()
+            .filter_map(|it| tunnel.block(it))
+            .count()
+            != 1
+        {
             findings.error(tunnel.block_problem(
                 "a tunnel has exactly one protocol",
-                "configure either wireguard or ipsec",
+                "configure one of wireguard, ipsec, ikev2-server, openvpn-server and openvpn-client",
             ));
         }
         let outer = global_id_of(tunnel) + 1;
@@ -44,6 +50,7 @@ pub(super) fn check_tunnels(router: &Router<'_>, findings: &mut Findings) {
         }
         check_uplinks(router, tunnel, findings);
         check_networks_are_remote(router, tunnel, &REMOTE_NETWORK, findings);
+        remote_access::check_servers_and_client(router, tunnel, findings);
     }
     wireguard::check_wireguard(router, findings);
     ipsec::check_ipsec(router, findings);

@@ -1,4 +1,4 @@
-//! Validates that no port forward or service of the router needs a port of a tunnel.
+//! Validates that no port forward, service of the router or other tunnel needs a port of a tunnel.
 
 use std::net::IpAddr;
 
@@ -9,16 +9,22 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::parse_keyword;
+use crate::schema::Leaf;
+use crate::schema::api::{API, HTTPS_PORT};
 use crate::schema::host_service::{HOST_SERVICE_ENABLED, host_service_entries};
 use crate::schema::interface::DNS_FORWARDER;
+use crate::schema::openvpn::{OPENVPN_CLIENT, OPENVPN_PORT, OPENVPN_SERVER, OPENVPN_TRANSPORT};
+use crate::schema::remote_access::IKEV2_SERVER;
+use crate::schema::router::SYSTEM;
 use crate::schema::tunnel::{
-    IPSEC, LISTEN_PORT, LOCAL_ADDRESS, TUNNEL, TUNNEL_ENABLED, TUNNEL_UPLINK, WIREGUARD,
+    IPSEC, LISTEN_PORT, LOCAL_ADDRESS, MAX_TUNNELS, TUNNEL, TUNNEL_ENABLED, TUNNEL_UPLINK,
+    WIREGUARD,
 };
-use crate::valid::HostServiceType;
-use crate::valid::TransportProtocol::{self, Udp};
+use crate::valid::TransportProtocol::{self, Tcp, Udp};
+use crate::valid::{HostServiceType, OpenVpnTransport};
 
 const ESP: TransportProtocol = TransportProtocol::Other(types::Protocol::ESP.0);
-const DNS: ProtocolPorts = (Udp, 53, 53);
+const DNS: [ProtocolPorts; 2] = [(Udp, 53, 53), (Tcp, 53, 53)];
 /// The UDP ports whose packets the data plane takes before it looks for a tunnel.
 const ROUTER_PORTS: [(u16, &str); 5] = [
     (67, "DHCP"),
@@ -32,6 +38,8 @@ const ROUTER_PORTS: [(u16, &str); 5] = [
 struct TunnelPorts<'a> {
     tunnel: &'a Block,
     ports: Vec<(TransportProtocol, u16)>,
+    /// The block and leaf of the port, unless it is one of IKEv2.
+    setting: Option<(&'a Block, &'static Leaf)>,
     local_address: Option<IpAddr>,
 }
 
@@ -41,6 +49,7 @@ pub(super) fn check_tunnel_ports(
     forwarded: &[(PublicAddress<'_>, Option<ProtocolPorts>, &Block)],
     findings: &mut Findings,
 ) {
+    check_ports_differ(router, findings);
     let tunnels = router.block.blocks(&TUNNEL);
     for opened in tunnels
         .filter(|it| it.is_true(&TUNNEL_ENABLED))
@@ -62,9 +71,15 @@ pub(super) fn check_tunnel_ports(
                 interface.name
             ))
         });
-        let service = || interfaces().find_map(|it| opened.conflict_with_service(it));
+        let web_port = router
+            .block
+            .child_or_self(&SYSTEM)
+            .child_or_self(&API)
+            .get_if_valid(&HTTPS_PORT)
+            .unwrap_or_default();
+        let service = || interfaces().find_map(|it| opened.conflict_with_service(it, web_port));
         if let Some(reason) = fixed.or(forward).or_else(service) {
-            let next_step = if opened.tunnel.block(&WIREGUARD).is_some() {
+            let next_step = if opened.setting.is_some() {
                 "free the port, or give the tunnel another listen-port"
             } else {
                 "free the port, or give the tunnel another uplink or local-address"
@@ -74,18 +89,52 @@ pub(super) fn check_tunnel_ports(
     }
 }
 
+fn check_ports_differ(router: &Router<'_>, findings: &mut Findings) {
+    let mut all: Vec<_> = router
+        .block
+        .blocks(&TUNNEL)
+        .take(MAX_TUNNELS)
+        .map(TunnelPorts::of)
+        .collect();
+    all.sort_by_key(|it| it.setting.is_some());
+    for (position, opened) in all.iter().enumerate() {
+        let mut earlier = all.iter().take(position);
+        if let Some((block, leaf)) = opened.setting
+            && let Some(other) =
+                earlier.find(|it| it.ports.iter().any(|port| opened.ports.contains(port)))
+        {
+            let reason = format!("tunnel {} has this port", other.tunnel.key());
+            findings.error(block.leaf_problem(
+                leaf,
+                reason,
+                "give each tunnel its own listen-port",
+            ));
+        }
+    }
+}
+
 impl<'a> TunnelPorts<'a> {
     fn of(tunnel: &'a Block) -> Self {
-        let ipsec = tunnel.block(&IPSEC);
-        let wireguard = tunnel
-            .block(&WIREGUARD)
-            .and_then(|it| Some((Udp, it.get_if_valid(&LISTEN_PORT)?)));
-        let ports = ipsec
+        let ipsec = tunnel.block(&IPSEC).or_else(|| tunnel.block(&IKEV2_SERVER));
+        let settings = [
+            (&WIREGUARD, &LISTEN_PORT),
+            (&OPENVPN_SERVER, &OPENVPN_PORT),
+            (&OPENVPN_CLIENT, &OPENVPN_PORT),
+        ];
+        let setting = settings
+            .into_iter()
+            .find_map(|(branch, leaf)| Some((tunnel.block(branch)?, leaf)));
+        let configured = setting.and_then(|(block, leaf)| {
+            let is_tcp = block.get_if_valid(&OPENVPN_TRANSPORT) == Some(OpenVpnTransport::Tcp);
+            Some((if is_tcp { Tcp } else { Udp }, block.get_if_valid(leaf)?))
+        });
+        let fixed = ipsec
             .iter()
             .flat_map(|_| [(Udp, 500), (Udp, 4_500), (ESP, 0)]);
         Self {
             tunnel,
-            ports: ports.chain(wireguard).collect(),
+            ports: fixed.chain(configured).collect(),
+            setting,
             local_address: ipsec.and_then(|it| it.get_if_valid(&LOCAL_ADDRESS)),
         }
     }
@@ -121,7 +170,7 @@ impl<'a> TunnelPorts<'a> {
         }
     }
 
-    /// Names a port of the tunnel in a range. A range of all UDP ports is no conflict: it gets the remaining ones.
+    /// Names a port of the tunnel in a range. A range of all ports is no conflict: it gets the remaining ones.
     fn port_in(&self, (protocol, first, last): ProtocolPorts) -> Option<String> {
         let (_, port) = self
             .ports
@@ -130,13 +179,19 @@ impl<'a> TunnelPorts<'a> {
         if protocol == ESP {
             return Some("ESP".to_owned());
         }
-        (first > 0).then(|| format!("UDP port {port}"))
+        (first > 0).then(|| {
+            format!(
+                "{} port {port}",
+                if protocol == Tcp { "TCP" } else { "UDP" }
+            )
+        })
     }
 
-    fn conflict_with_service(&self, interface: &Interface<'_>) -> Option<String> {
+    fn conflict_with_service(&self, interface: &Interface<'_>, web_port: u16) -> Option<String> {
         let name = interface.name;
-        if let Some(port) = self
-            .port_in(DNS)
+        if let Some(port) = DNS
+            .into_iter()
+            .find_map(|it| self.port_in(it))
             .filter(|_| interface.block.is_true(&DNS_FORWARDER))
         {
             return Some(format!("the DNS forwarder uses {port} on {name}"));
@@ -145,7 +200,7 @@ impl<'a> TunnelPorts<'a> {
             entry.is_true(&HOST_SERVICE_ENABLED) && address.is_none_or(|it| self.may_use(it))
         });
         entries.find_map(|(_, entry)| {
-            let port = udp_ports_of(entry)
+            let port = ports_of(entry, web_port)
                 .into_iter()
                 .find_map(|it| self.port_in(it))?;
             Some(format!("{} uses {port} on {name}", describe_entry(entry)))
@@ -153,15 +208,17 @@ impl<'a> TunnelPorts<'a> {
     }
 }
 
-fn udp_ports_of(host_service: &Block) -> Vec<ProtocolPorts> {
+fn ports_of(host_service: &Block, web_port: u16) -> Vec<ProtocolPorts> {
     match parse_keyword(host_service.key()) {
-        Some(HostServiceType::Dns) => vec![DNS],
+        Some(HostServiceType::Dns) => DNS.into(),
         Some(HostServiceType::Ntp) => vec![(Udp, 123, 123)],
         Some(HostServiceType::Snmp) => vec![(Udp, 161, 161)],
         Some(HostServiceType::Custom) => matched_protocols_and_ports(host_service)
             .into_iter()
             .flatten()
             .collect(),
-        Some(HostServiceType::Ssh | HostServiceType::Web) | None => Vec::new(),
+        Some(HostServiceType::Ssh) => vec![(Tcp, 22, 22)],
+        Some(HostServiceType::Web) => vec![(Tcp, web_port, web_port)],
+        None => Vec::new(),
     }
 }

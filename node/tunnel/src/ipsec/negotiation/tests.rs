@@ -59,6 +59,9 @@ fn sa(id: u32, phase: Phase) -> IkeSa {
         remote,
         algorithms: String::new(),
         children: Vec::new(),
+        user: String::new(),
+        has_used_eap: false,
+        assigned_addresses: Vec::new(),
     }
 }
 

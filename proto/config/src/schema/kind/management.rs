@@ -152,3 +152,19 @@ pub(super) fn check_totp_secret(text: &str) -> Result<(), InvalidValue> {
         next_step,
     )
 }
+
+pub(super) fn check_trust_anchor(text: &str) -> Result<(), InvalidValue> {
+    let fields: Vec<_> = text.split(',').collect();
+    let is_valid = matches!(fields[..], [zone, tag, algorithm, digest_type, digest]
+        if (zone == "." || super::term::check_host_name(zone).is_ok())
+            && tag.parse::<u16>().is_ok()
+            && algorithm.parse::<u8>().is_ok()
+            && [("1", 40), ("2", 64), ("4", 96)].contains(&(digest_type, digest.len()))
+            && digest.bytes().all(|it| it.is_ascii_hexdigit()));
+    let next_step = "type the zone and the four fields of its DS record, with commas between them";
+    require(
+        is_valid && !text.contains('+'),
+        "it is not a DS record",
+        next_step,
+    )
+}

@@ -2,13 +2,16 @@
 
 use std::net::IpAddr;
 
-use data_encoding::BASE64;
+use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 
 use super::{InvalidValue, require, term};
 use crate::text;
 
 /// The largest certificate or key. An RSA key of 8192 bits takes less than 5 KB.
 const MAX_DER_LEN: usize = 8_192;
+/// The largest revocation list, which has about 1,500 entries. charon accepts no longer value.
+const MAX_REVOCATION_LIST_LEN: usize = 65_000;
+pub(crate) const STATIC_KEY_LEN: usize = 256;
 const DER_SEQUENCE_TAG: u8 = 0x30;
 const DER_INTEGER_TAG: u8 = 0x02;
 
@@ -116,7 +119,7 @@ pub(crate) fn decode_pem(text: &str) -> Option<Vec<u8>> {
     } else {
         once
     };
-    (der.len() <= MAX_DER_LEN && sequence_content(&der).is_some()).then_some(der)
+    (der.len() <= MAX_REVOCATION_LIST_LEN && sequence_content(&der).is_some()).then_some(der)
 }
 
 fn decode_pem_block(text: &str) -> Option<Vec<u8>> {
@@ -142,7 +145,8 @@ fn sequence_content(der: &[u8]) -> Option<&[u8]> {
 }
 
 fn first_tag_in_pem(text: &str) -> Option<u8> {
-    sequence_content(&decode_pem(text)?)?.first().copied()
+    let der = decode_pem(text).filter(|it| it.len() <= MAX_DER_LEN)?;
+    sequence_content(&der)?.first().copied()
 }
 
 pub(super) fn check_certificate(text: &str) -> Result<(), InvalidValue> {
@@ -159,6 +163,33 @@ pub(super) fn check_certificate_key(text: &str) -> Result<(), InvalidValue> {
         first_tag_in_pem(text) == Some(DER_INTEGER_TAG),
         "it is not one unencrypted private key of at most 8 KB",
         "type the output of: openssl pkey -in FILE -outform der | base64 -w0",
+    )
+}
+
+pub(super) fn check_revocation_list(text: &str) -> Result<(), InvalidValue> {
+    require(
+        decode_pem(text).is_some(),
+        "it is not one revocation list of at most 65 KB",
+        "type the output of: openssl crl -in FILE -outform der | base64 -w0",
+    )
+}
+
+/// Decodes the digits of an OpenVPN static key, or the base64 form of its file.
+pub(crate) fn decode_static_key(text: &str) -> Option<Vec<u8>> {
+    let of_lines = |text: &str| {
+        let lines = text.lines().filter(|it| !it.starts_with(['#', '-']));
+        let digits: String = lines.flat_map(str::split_whitespace).collect();
+        let key = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
+        key.filter(|it| it.len() == STATIC_KEY_LEN)
+    };
+    of_lines(text).or_else(|| of_lines(&crate::text_file::decode(&decode_pem_block(text)?)))
+}
+
+pub(super) fn check_static_key(text: &str) -> Result<(), InvalidValue> {
+    require(
+        decode_static_key(text).is_some(),
+        "it is not an OpenVPN static key",
+        "type the output of: base64 -w0 FILE",
     )
 }
 

@@ -34,8 +34,13 @@ pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
             findings,
         );
         check_each_value_with(set, &policy::ADD_COMMUNITY, community_error, findings);
-        if set.leaf_values(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
-            let reason = format!("it adds more than {MAX_COMMUNITIES} communities");
+        if [&policy::ADD_COMMUNITY, &policy::REMOVED_AS]
+            .iter()
+            .any(|it| set.leaf_values(it).count() > MAX_COMMUNITIES)
+        {
+            let reason = format!(
+                "it adds more than {MAX_COMMUNITIES} communities, or removes as many autonomous systems"
+            );
             findings.error(set.block_problem(reason, "remove some"));
         }
     }
@@ -57,6 +62,8 @@ pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
             &policy::LOCAL_PREFERENCE,
             &policy::AS_PATH_PREPEND_COUNT,
             &policy::ADD_COMMUNITY,
+            &policy::ROUTE_WEIGHT,
+            &policy::REMOVED_AS,
         ];
         refused.extend(matches);
         for entry in block.blocks(&REDISTRIBUTE) {
@@ -100,16 +107,22 @@ fn check_policy_reference(
 
 fn check_prefixes(statement: &Block, findings: &mut Findings) {
     for matched in statement.blocks(&policy::MATCH) {
-        let prefix: Option<IpNet> = matched.get_if_valid(&policy::PREFIX);
-        let Some((prefix, up_to)) = prefix.zip(matched.get_if_valid(&policy::MAX_PREFIX_LENGTH))
-        else {
+        let Some(prefix) = matched.get_if_valid::<IpNet>(&policy::PREFIX) else {
             continue;
         };
-        let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
-        if !(least..=most).contains(&up_to) {
-            let reason = format!("no prefix within {prefix} has this length");
-            let next_step = format!("type a number from {least} to {most}");
-            findings.error(matched.leaf_problem(&policy::MAX_PREFIX_LENGTH, reason, next_step));
+        let (mut least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
+        for leaf in [&policy::MIN_PREFIX_LENGTH, &policy::MAX_PREFIX_LENGTH] {
+            let length = matched.get_if_valid(leaf).unwrap_or(least);
+            if (least..=most).contains(&length) {
+                least = length;
+            } else {
+                let reason = format!("no prefix within {prefix} has this length");
+                findings.error(matched.leaf_problem(
+                    leaf,
+                    reason,
+                    format!("type a number from {least} to {most}"),
+                ));
+            }
         }
     }
 }

@@ -11,8 +11,8 @@ use crate::schema::interface::{
 };
 use crate::schema::node::NODE;
 use crate::schema::tunnel::{
-    DERIVED_FROM_TUNNEL, IPSEC, MAX_TUNNELS, TUNNEL, TUNNEL_ADDRESS, TUNNEL_ENFORCED_MSS,
-    TUNNEL_GLOBAL_ID, TUNNEL_MTU,
+    DERIVED_FROM_TUNNEL, MAX_TUNNELS, TUNNEL, TUNNEL_ADDRESS, TUNNEL_ENFORCED_MSS,
+    TUNNEL_GLOBAL_ID, TUNNEL_MTU, WIREGUARD,
 };
 use crate::valid::Tunnel;
 use crate::validate::expand::overlay_block;
@@ -20,8 +20,8 @@ use crate::validate::global_id::derive_global_id;
 
 /// Leaves room for WireGuard over IPv6 in 1500 bytes.
 const DEFAULT_WIREGUARD_MTU: u16 = 1_420;
-/// Leaves room for ESP in UDP over IPv4 with any supported algorithm.
-const DEFAULT_IPSEC_MTU: u16 = 1_400;
+/// Leaves room for OpenVPN or ESP in UDP over IPv4 with any supported algorithm.
+const DEFAULT_MTU: u16 = 1_400;
 
 /// The global ID of a tunnel's interface. The next ID belongs to the link for its encrypted packets.
 pub(crate) fn global_id_of(tunnel: &Block) -> u16 {
@@ -34,8 +34,8 @@ pub(crate) fn global_id_of(tunnel: &Block) -> u16 {
 
 pub(crate) fn mtu_of(tunnel: &Block) -> u16 {
     let default = tunnel
-        .block(&IPSEC)
-        .map_or(DEFAULT_WIREGUARD_MTU, |_| DEFAULT_IPSEC_MTU);
+        .block(&WIREGUARD)
+        .map_or(DEFAULT_MTU, |_| DEFAULT_WIREGUARD_MTU);
     tunnel.get_if_valid(&TUNNEL_MTU).unwrap_or(default)
 }
 

@@ -1,25 +1,35 @@
 //! Validates the credentials, proposals and addresses of IPsec tunnels.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+
+use ipnet::IpNet;
 
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
 use crate::schema::kind::tunnel::{Transform, parse_proposal};
+use crate::schema::remote_access::IKEV2_SERVER;
 use crate::schema::tunnel::{
     CA_CERTIFICATE, CERTIFICATE, CERTIFICATE_KEY, IKE_PROPOSAL, IPSEC, IPSEC_PRE_SHARED_KEY,
-    LOCAL_ADDRESS, LOCAL_ID, REMOTE_ADDRESS, REMOTE_ID, TUNNEL, TUNNEL_UPLINK,
+    LOCAL_ADDRESS, LOCAL_ID, PAIR_LOCAL_NETWORK, PAIR_REMOTE_NETWORK, REMOTE_ADDRESS, REMOTE_ID,
+    SUBNET_PAIR, TUNNEL, TUNNEL_UPLINK,
 };
 use crate::valid::TunnelHost;
 use crate::validate::view::Router;
 
+const MAX_SUBNET_PAIRS: usize = 256;
+
 pub(super) fn check_ipsec(router: &Router<'_>, findings: &mut Findings) {
     let mut earlier: Vec<(&Block, &Block)> = Vec::new();
     for tunnel in router.block.blocks(&TUNNEL) {
-        let Some(ipsec) = tunnel.block(&IPSEC) else {
+        let Some(ipsec) = tunnel.block(&IPSEC).or_else(|| tunnel.block(&IKEV2_SERVER)) else {
             continue;
         };
-        check_credentials(ipsec, findings);
+        if ipsec.branch.is_one_of(&[&IPSEC]) {
+            check_credentials(ipsec, findings);
+            check_subnet_pairs(router, (tunnel, ipsec), findings);
+        }
         check_ike_proposals(ipsec, findings);
         check_local_address(router, tunnel, ipsec, findings);
         if let Some((other, _)) = earlier
@@ -36,6 +46,50 @@ pub(super) fn check_ipsec(router: &Router<'_>, findings: &mut Findings) {
             ));
         }
         earlier.push((tunnel, ipsec));
+    }
+}
+
+fn check_subnet_pairs(
+    router: &Router<'_>,
+    (tunnel, ipsec): (&Block, &Block),
+    findings: &mut Findings,
+) {
+    let mut seen = BTreeMap::new();
+    for (position, pair) in ipsec
+        .blocks(&SUBNET_PAIR)
+        .enumerate()
+        .take(MAX_SUBNET_PAIRS + 1)
+    {
+        super::check_networks_are_remote(router, pair, &PAIR_REMOTE_NETWORK, findings);
+        let [Some(local), Some(remote)] =
+            [&PAIR_LOCAL_NETWORK, &PAIR_REMOTE_NETWORK].map(|it| pair.get_if_valid::<IpNet>(it))
+        else {
+            continue;
+        };
+        let (reason, next_step) = if position == MAX_SUBNET_PAIRS {
+            (
+                format!("a tunnel has at most {MAX_SUBNET_PAIRS} subnet pairs"),
+                "use shorter prefixes",
+            )
+        } else if pair.key() == tunnel.key() {
+            (
+                "it has the name of its tunnel".to_owned(),
+                "rename the pair",
+            )
+        } else if local.addr().is_ipv4() != remote.addr().is_ipv4() {
+            (
+                "its networks have different IP versions".to_owned(),
+                "use one pair for each version",
+            )
+        } else if let Some(other) = seen.insert((local, remote), pair.key()) {
+            (
+                format!("subnet-pair {other} has the same networks"),
+                "delete one of the two",
+            )
+        } else {
+            continue;
+        };
+        findings.error(pair.block_problem(reason, next_step));
     }
 }
 

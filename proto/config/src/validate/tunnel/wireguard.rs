@@ -1,4 +1,4 @@
-//! Validates that WireGuard can tell its tunnels and peers apart.
+//! Validates that WireGuard can tell its peers apart.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +9,17 @@ use crate::findings::Findings;
 use crate::key_pair::{PrivateKey, PublicKey};
 use crate::schema::InvalidValue;
 use crate::schema::tunnel::{
-    ALLOWED_IP, ALLOWED_UPLINK, ENDPOINT, ENDPOINT_PORT, IPSEC, LISTEN_PORT, MAX_WIREGUARD_PEERS,
-    ROUTE_ALLOWED_IPS, TUNNEL, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED,
-    WIREGUARD_PRIVATE_KEY, WIREGUARD_PUBLIC_KEY,
+    ALLOWED_IP, ALLOWED_UPLINK, ENDPOINT, ENDPOINT_PORT, MAX_WIREGUARD_PEERS, ROUTE_ALLOWED_IPS,
+    TUNNEL, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED, WIREGUARD_PRIVATE_KEY,
+    WIREGUARD_PUBLIC_KEY,
 };
-use crate::validate::view::{Node, Router};
+use crate::validate::references::check_interface_names;
+use crate::validate::view::Router;
 use crate::value::Value as _;
-
-const IKE_PORTS: [u16; 2] = [500, 4_500];
 
 pub(super) fn check_wireguard(router: &Router<'_>, findings: &mut Findings) {
     let tunnels = || router.block.blocks(&TUNNEL);
-    let ipsec = tunnels().filter(|it| it.block(&IPSEC).is_some());
-    let mut ports: BTreeMap<_, _> = ipsec
-        .flat_map(|it| IKE_PORTS.map(|port| (port, it.key())))
-        .collect();
-    for tunnel in tunnels() {
-        let Some(wireguard) = tunnel.block(&WIREGUARD) else {
-            continue;
-        };
-        if let Some(port) = wireguard.get_if_valid(&LISTEN_PORT)
-            && let Some(other) = ports.insert(port, tunnel.key())
-        {
-            let reason = format!("tunnel {other} has this port");
-            findings.error(wireguard.leaf_problem(
-                &LISTEN_PORT,
-                reason,
-                "give each tunnel its own listen-port",
-            ));
-        }
+    for wireguard in tunnels().flat_map(|it| it.blocks(&WIREGUARD)) {
         check_peers(router, wireguard, findings);
     }
     let mut peers = tunnels()
@@ -82,17 +64,7 @@ fn check_peers(router: &Router<'_>, wireguard: &Block, findings: &mut Findings) 
                 findings.error(peer.invalid_value_problem(&ALLOWED_IP, word, fault));
             }
         }
-        for word in peer.leaf_values(&ALLOWED_UPLINK) {
-            let mut names = router
-                .nodes
-                .iter()
-                .flat_map(Node::configured_interface_names);
-            if !names.any(|it| it == word.text) {
-                let reason = "there is no network-interface of this name";
-                let fault = InvalidValue::new(reason, "name an uplink");
-                findings.error(peer.invalid_value_problem(&ALLOWED_UPLINK, word, fault));
-            }
-        }
+        check_interface_names(router, peer, &ALLOWED_UPLINK, findings);
         if peer.has(&ENDPOINT_PORT) && !peer.has(&ENDPOINT) {
             findings.add_warning(peer.leaf_problem(
                 &ENDPOINT_PORT,

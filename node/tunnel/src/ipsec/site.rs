@@ -1,35 +1,39 @@
-//! Controls one running charon: loads its configuration, and carries out the decisions of [`Negotiation`].
+//! Controls the charon of a site's tunnel: loads its configuration, and carries out the decisions of [`Negotiation`].
 
 use std::io;
 
 use config::valid::Ipsec;
 use runtime::Clock;
-use types::Name;
+use types::{Instant, Name};
 
 use super::client::Client;
 use super::connection::{CONNECTION_NAME, Selectors, connection, credentials};
 use super::diagnosis::{Diagnosis, Finding};
 use super::kernel::Backend;
-use super::negotiation::{Action, Addresses, Negotiation};
+use super::negotiation::{Action, Addresses, Negotiation, Path};
+use super::pairs::{Pair, PairState};
 use super::sa::{IkeSa, Totals};
 use super::vici::{Message, Packet};
 use crate::{Desired, DownReason, PeerStatus};
 
-pub(super) struct Charon {
+pub(super) struct Site {
     backend: Backend,
     commands: Client,
     events: Client,
     diagnosis: Diagnosis,
     /// The settings that charon has received.
     settings: Option<Ipsec>,
+    pairs: Vec<(Pair, PairState)>,
     /// Why charon has refused them. The other node's would too, so this is not a fault of the node.
     load_error: Option<(DownReason, String)>,
     activation: Option<u64>,
+    /// The path of the last attempt to connect.
+    path: Option<Path>,
     pub(super) negotiation: Negotiation,
     totals: Totals,
 }
 
-impl Charon {
+impl Site {
     /// Takes control of a charon that has just started, through two new connections.
     pub(super) async fn new(
         backend: Backend,
@@ -46,8 +50,10 @@ impl Charon {
             events,
             diagnosis: Diagnosis::default(),
             settings: None,
+            pairs: Vec::new(),
             load_error: None,
             activation: None,
+            path: None,
             negotiation: Negotiation::default(),
             totals: Totals::default(),
         })
@@ -74,17 +80,8 @@ impl Charon {
     /// Applies `desired`, and reads the SAs. An error means that the daemon has failed.
     pub(super) async fn reconcile(&mut self, desired: &Desired, clock: Clock) -> io::Result<()> {
         let settings = desired.tunnel.ipsec().ok_or(io::ErrorKind::InvalidInput)?;
-        if self.settings.as_ref() != Some(settings) {
-            // Without a connection, the peer cannot authenticate again with the old credentials.
-            let name = Message::default().with("name", CONNECTION_NAME);
-            self.commands.call("unload-conn", name).await?;
-            self.commands
-                .call("clear-creds", Message::default())
-                .await?;
-            self.discard_sas().await?;
-            self.load_error = self.load(settings).await?;
-            self.settings = Some(settings.clone());
-        }
+        let pairs = Pair::all_of(&desired.tunnel);
+        self.configure(settings, &pairs).await?;
         if self.activation != desired.activation {
             self.discard_sas().await?;
             (self.activation, self.totals) = (desired.activation, Totals::default());
@@ -108,18 +105,69 @@ impl Charon {
                 .map(|it| desired.addresses_of(it).to_vec()),
         };
         let stored_endpoint = desired.last_endpoints.get(&desired.tunnel.name).copied();
+        let (now, usable) = (clock.now(), sas.iter().filter(|it| it.carries_traffic()));
+        let children: Vec<_> = usable.flat_map(IkeSa::installed_children).collect();
+        let mut missing = Vec::new();
+        for (pair, state) in self.pairs.iter_mut().filter(|_| !children.is_empty()) {
+            missing.extend(
+                state
+                    .update(pair, &children, now)
+                    .then(|| pair.name.clone()),
+            );
+        }
         for action in self
             .negotiation
-            .update(addresses, stored_endpoint, sas, clock.now())
+            .update(addresses, stored_endpoint, sas, now)
         {
-            self.perform(action, settings).await?;
+            self.perform(action, settings, &pairs, now).await?;
+        }
+        // Without an IKE SA, the request would start one.
+        if self.negotiation.state().0.is_none() {
+            for name in missing {
+                self.initiate(name.as_str()).await?;
+            }
         }
         Ok(())
     }
 
-    async fn load(&mut self, settings: &Ipsec) -> io::Result<Option<(DownReason, String)>> {
+    /// Gives charon the `settings` and `pairs`, if they are new.
+    async fn configure(&mut self, settings: &Ipsec, pairs: &[Pair]) -> io::Result<()> {
+        let are_pairs_new = self.pairs.iter().map(|it| &it.0).ne(pairs);
+        if are_pairs_new {
+            self.pairs = pairs
+                .iter()
+                .map(|it| (it.clone(), PairState::default()))
+                .collect();
+        }
+        if self.settings.as_ref() != Some(settings) {
+            // Without a connection, the peer cannot authenticate again with the old credentials.
+            let name = Message::default().with("name", CONNECTION_NAME);
+            self.commands.call("unload-conn", name).await?;
+            self.commands
+                .call("clear-creds", Message::default())
+                .await?;
+            self.discard_sas().await?;
+            self.load_error = self.load(settings, pairs).await?;
+            self.settings = Some(settings.clone());
+        } else if are_pairs_new {
+            // A new remote-network keeps the SAs.
+            self.commands
+                .call(
+                    "load-conn",
+                    connection(settings, pairs, self.backend, self.path),
+                )
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn load(
+        &mut self,
+        settings: &Ipsec,
+        pairs: &[Pair],
+    ) -> io::Result<Option<(DownReason, String)>> {
         let mut commands = credentials(settings);
-        commands.push(("load-conn", connection(settings, self.backend, None)));
+        commands.push(("load-conn", connection(settings, pairs, self.backend, None)));
         for (command, arguments) in commands {
             if let Some(why) = self.commands.call(command, arguments).await?.refusal {
                 let reason = if why.contains("proposals") {
@@ -137,25 +185,47 @@ impl Charon {
     }
 
     /// A refused command needs no handling, because the next list of SAs shows its outcome.
-    async fn perform(&mut self, action: Action, settings: &Ipsec) -> io::Result<()> {
-        let selectors = match action {
+    async fn perform(
+        &mut self,
+        action: Action,
+        settings: &Ipsec,
+        pairs: &[Pair],
+        now: Instant,
+    ) -> io::Result<()> {
+        let has_pairs = !settings.subnet_pairs.is_empty();
+        match action {
             Action::Terminate(id) => {
-                return self
-                    .terminate(Message::default().with("ike-id", id.to_string()))
-                    .await;
+                self.terminate(Message::default().with("ike-id", id.to_string()))
+                    .await
             }
+            Action::AddChild(_) if has_pairs => Ok(()),
+            Action::AddChild(selectors) => self.initiate(selectors.child_name()).await,
             Action::Initiate(path) => {
-                let connection = connection(settings, self.backend, Some(path));
-                self.commands.call("load-conn", connection).await?;
-                Selectors::All
+                self.path = Some(path);
+                self.commands
+                    .call(
+                        "load-conn",
+                        connection(settings, pairs, self.backend, self.path),
+                    )
+                    .await?;
+                for (pair, state) in &mut self.pairs {
+                    *state = PairState::initiated(pair, now);
+                }
+                if !has_pairs {
+                    return self.initiate(Selectors::All.child_name()).await;
+                }
+                // charon queues them on one IKE SA, so a refused pair does not hold up the others.
+                for pair in pairs {
+                    self.initiate(pair.name.as_str()).await?;
+                }
+                Ok(())
             }
-            Action::AddChild(selectors) => selectors,
-        };
-        let child = Message::default().with("child", selectors.child_name());
-        self.commands
-            .call("initiate", without_waiting(child))
-            .await
-            .map(drop)
+        }
+    }
+
+    async fn initiate(&mut self, child: &str) -> io::Result<()> {
+        let arguments = without_waiting(Message::default().with("child", child));
+        self.commands.call("initiate", arguments).await.map(drop)
     }
 
     async fn discard_sas(&mut self) -> io::Result<()> {
@@ -168,22 +238,23 @@ impl Charon {
         self.commands.call("terminate", arguments).await.map(drop)
     }
 
-    /// The state of the remote end; `None` on the standby.
-    pub(super) fn peer_status(&self, name: &Name) -> Option<PeerStatus> {
-        self.activation?;
+    /// The state of the remote end, and of its subnet pairs; nothing on the standby.
+    pub(super) fn statuses(&self, name: &Name) -> Vec<PeerStatus> {
+        if self.activation.is_none() {
+            return Vec::new();
+        }
         let (down, detail) = match self.load_error.clone() {
             Some((reason, detail)) => (Some(reason), detail),
             None => self.negotiation.state(),
         };
-        Some(PeerStatus {
-            name: name.clone(),
-            down,
-            endpoint: self.negotiation.endpoint(),
-            last_handshake_unix_ms: self.totals.last_handshake_unix_ms,
-            received_bytes: self.totals.received_bytes,
-            sent_bytes: self.totals.sent_bytes,
-            detail,
-        })
+        let peer = self
+            .totals
+            .status(name.as_str(), (down, detail), self.negotiation.endpoint());
+        let pairs = self
+            .pairs
+            .iter()
+            .filter_map(|(pair, state)| state.status(pair, down));
+        [peer].into_iter().chain(pairs).collect()
     }
 }
 
