@@ -58,6 +58,8 @@ pub enum NoteKind {
     Changed,
     /// Validation of the output gave a warning.
     Warning,
+    /// Something that worked with the source may be unreachable.
+    Reachability,
     /// A source statement that may restrict access or protect traffic was not converted.
     Security,
     /// The output is invalid until the user supplies or corrects a value.
@@ -71,6 +73,7 @@ impl NoteKind {
             Self::Dropped => "dropped",
             Self::Changed => "changed",
             Self::Warning => "warning",
+            Self::Reachability => "reachability",
             Self::Security => "security",
             Self::NeedsValue => "supply",
         }
@@ -121,10 +124,18 @@ impl ImportNotes {
         self.add_note(NoteKind::Changed, &statement_at(origin), message);
     }
 
+    pub(crate) fn lose_reachability(&mut self, origin: &Origin, message: &str) {
+        self.add_note(NoteKind::Reachability, &statement_at(origin), message);
+    }
+
+    /// Reports a lost protection that needs no decision.
+    pub(crate) fn lose_protection(&mut self, origin: &Origin, message: &str) {
+        self.add_note(NoteKind::Security, &statement_at(origin), message);
+    }
+
     pub(crate) fn note_unauthenticated_vrrp(&mut self, origin: &Origin) {
-        self.add_note(
-            NoteKind::Security,
-            &statement_at(origin),
+        self.lose_protection(
+            origin,
             "VRRPv3 has no password, so filter IP protocol 112 on the switch ports of hosts",
         );
     }

@@ -39,6 +39,9 @@ pub(crate) struct Site {
     pub(crate) rules: Vec<Rule>,
     /// pf's outbound rules. `rules` includes them, and they also apply to the forwards that bypass `rules`.
     pub(crate) outbound_rules: Vec<Rule>,
+    /// The rules with the source `router`, in first-match order. A flow of the router that matches none is allowed.
+    pub(crate) own_rules: Vec<Rule>,
+    pub(crate) schedules: Vec<Statement>,
     pub(crate) nat_rules: Vec<NatRule>,
     pub(crate) forwards: Vec<PortForward>,
     pub(crate) mappings: Vec<NatMapping>,
@@ -82,6 +85,19 @@ impl PortForward {
             destination_port: port.map_or(own.destination_port, |it| Condition::any_of([it])),
             ..Match::default()
         }
+    }
+
+    /// The firewall rule that allows the forward's flows.
+    pub(crate) fn allowing_rule(&self) -> Rule {
+        let mut rule = self.rule.clone();
+        let flows = self.translated_flows();
+        rule.matching.destination_port = flows.destination_port;
+        rule.matching.destination = if self.target.is_loopback() {
+            Condition::router()
+        } else {
+            flows.destination
+        };
+        rule
     }
 }
 
@@ -211,7 +227,7 @@ impl Site {
                 .parse()
                 .is_ok_and(|ip: IpAddr| ip.is_loopback() || own.contains(&ip))
         });
-        if is_needed {
+        if is_needed && dns.child("tls-server").is_none() {
             dns.set_default("server", &placeholder("an upstream DNS resolver"));
         }
     }

@@ -4,6 +4,7 @@
 
 mod keepalived;
 mod pf;
+mod pf_features;
 mod properties;
 mod ssr;
 mod ssr_routing;

@@ -23,6 +23,7 @@ fn pfsense_pair_needs_only_its_device_names() {
         &import,
         &[
             "vrid 7",
+            "dnssec true",
             "source 198.19.9.9 destination router protocol udp destination-port 500",
             "tenant servers vlan 20",
             "address 198.18.1.1 prefix-length 24 utility-ip-address 198.18.1.2",
@@ -42,26 +43,17 @@ fn pfsense_pair_needs_only_its_device_names() {
     );
     assert!(note_subjects(&import, Dropped).contains(&"snmpd"));
     let notes = format!("{:?}", import.notes);
-    assert!(notes.contains("dnssec") && !notes.contains("swordfish"));
+    assert!(!notes.contains("swordfish"));
 }
 
 #[test]
 fn single_opnsense_machine_becomes_a_pair() {
     let import = convert_opnsense(BROADBAND).unwrap();
-    fill_placeholders(
-        &import,
-        &[
-            "240.0.0.0/4",
-            "false",
-            "eth0",
-            "eth1",
-            "198.18.1.2",
-            "198.18.1.3",
-        ],
-    );
+    fill_placeholders(&import, &["eth0", "eth1", "198.18.1.2", "198.18.1.3"]);
     assert_contains(
         &import,
         &[
+            "built-in bogons",
             "vlan 7 pppoe user-name line password swordfish",
             "prefix-length-hint 56",
             "delegated-subnet wan subnet-id 3",
@@ -94,7 +86,8 @@ fn restrictions_that_tandem_lacks_need_a_decision() {
         ("<local-port>8000</local-port>", "<nordr/>"),
         ("<local-port>8000</local-port>", "<tagged>web</tagged>"),
         ("<port>2222</port>", "<port>2222-2229</port>"),
-        ("<mode>vti</mode>", "<mode>tunnel</mode>"),
+        ("<mode>vti</mode>", "<mode>transport</mode>"),
+        ("<iketype>ikev2", "<iketype>ikev1"),
         ("<range>", "<staticarp/><range>"),
         ("<filter>", "<filter><layer7>deny</layer7>"),
         (
@@ -220,8 +213,7 @@ fn forward_that_bypasses_inbound_rules_meets_the_outbound_ones() {
         &import,
         &[
             "delete this line to accept that a firewall rule allows the forward's flows",
-            "firewall rule 10 description \"the connections of the nodes' Linux\" source router action allow exit rule 20",
-            "rule 20 ingress-interface wan egress-interface servers source !trusted destination 198.18.20.80 protocol tcp destination-port 22 action drop",
+            "rule 10 ingress-interface wan egress-interface servers source !trusted destination 198.18.20.80 protocol tcp destination-port 22 action drop",
         ],
     );
 }
@@ -293,5 +285,70 @@ fn opnsense_mappings_and_domain_servers_follow_their_sequence() {
         "<dnsmasq><enable>1</enable>ENTRIES</dnsmasq>",
         [server(9, 20), server(10, 10)],
         ["server 192.0.2.20", "server 192.0.2.10"],
+    );
+}
+
+#[test]
+fn nodes_linux_is_allowed_before_the_first_rule_that_could_match_it() {
+    assert_contains(
+        &office_with("<ipv6allow/>", ""),
+        &["Linux\" source router action allow exit rule 30 description \"IPv6 is not allowed\""],
+    );
+}
+
+#[test]
+fn forward_that_overlaps_an_earlier_nat_rule_follows_it() {
+    let later = "<rule><interface>wan</interface><protocol>tcp</protocol><source><any/></source>
+        <destination><network>wanip</network><port>2222</port></destination><target>198.18.20.81</target></rule><onetoone>";
+    assert_contains(
+        &office_with("<onetoone>", later),
+        &[
+            "to-port 22 exit nat-rule",
+            "action destination-nat to-address 198.18.20.81",
+        ],
+    );
+}
+
+#[test]
+fn outbound_rule_for_a_tag_applies_to_the_flows_of_the_rules_that_set_it() {
+    let with_tagging_rule = |options| {
+        let ends =
+            "<ipprotocol>inet</ipprotocol><source><any/></source><destination><any/></destination>";
+        let rules = format!(
+            "<filter><rule><type>block</type><floating>yes</floating><quick>yes</quick><interface>opt3</interface><tagged>vpn</tagged>{ends}</rule>
+            <rule><type>pass</type><interface>opt1</interface><tag>vpn</tag>{options}{ends}</rule>"
+        );
+        office_with("<filter>", &rules)
+    };
+    let import = with_tagging_rule("");
+    fill_placeholders(&import, &OFFICE_DEVICES);
+    assert_contains(
+        &import,
+        &["ingress-interface servers egress-interface cable source 0.0.0.0/0 action drop"],
+    );
+    assert_eq!(
+        import
+            .configuration
+            .matches(
+                "egress-interface cable\n            source 0.0.0.0/0\n            action drop"
+            )
+            .count(),
+        1
+    );
+    assert_contains(
+        &with_tagging_rule("<floating>yes</floating>"),
+        &["regardless of 'tagged'"],
+    );
+}
+
+#[test]
+fn list_of_addresses_may_name_interfaces_and_their_addresses() {
+    let import = office_with(
+        "<network>opt1ip</network>",
+        "<network>web,opt1ip,__lan_network</network>",
+    );
+    assert_contains(
+        &import,
+        &["destination web destination 198.18.20.1 destination subnet:lan"],
     );
 }

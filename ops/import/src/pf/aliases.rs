@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use ipnet::IpNet;
+
 use super::{Reader, description, is_enabled};
+use crate::site::parse_prefix;
 use crate::site::sets::{Member, SetDefinition, SetKind};
 use crate::source::{Node, shorten};
 
@@ -23,6 +26,7 @@ impl Reader<'_> {
             if !is_enabled(node) {
                 members.clear();
             }
+            node.ignore("detail|categories|counters");
             let name = node.text("name");
             let set = SetDefinition {
                 origin: Rc::clone(&node.origin),
@@ -32,6 +36,20 @@ impl Reader<'_> {
             };
             self.site.sets.define(kind, name, set);
         }
+    }
+
+    /// The prefixes of a literal, or of an alias that has only literals. This works before the aliases are read.
+    pub(super) fn fixed_prefixes(&self, text: &str) -> Option<Vec<IpNet>> {
+        if let Some(prefix) = parse_prefix(text) {
+            return Some(vec![prefix]);
+        }
+        let aliases = self.root.blocks("aliases alias");
+        let alias = aliases.iter().find(|it| it.text("name") == text)?;
+        alias
+            .list("address")
+            .into_iter()
+            .map(parse_prefix)
+            .collect()
     }
 
     fn members_of(&self, node: &Node, kind: SetKind, names: &BTreeSet<&str>) -> Vec<Member> {

@@ -1,15 +1,17 @@
 //! Reads the conditions that firewall and NAT rules share.
 
+use config::schema::firewall::BuiltInAddresses;
+
 use super::{Reader, description, is_enabled};
 use crate::site::Domain;
 use crate::site::condition::{Condition, Term};
 use crate::site::interface::Interface;
 use crate::site::rule::{Action, Interfaces, Match, Rule};
-use crate::site::sets::SetKind;
-use crate::source::Node;
+use crate::site::sets::{Member, SetKind};
+use crate::source::{Node, shorten};
 
 /// The fields of a rule that record its history and position.
-const BOOKKEEPING: &str = "id|tracker|created|updated|category|categories|wizard|nosync|sequence|sort_order|prio_group|associated-rule-id";
+const BOOKKEEPING: &str = "id|tracker|created|updated|category|categories|wizard|nosync|sequence|sort_order|prio_group|audit|associated-rule-id";
 
 /// The address of the `source` or `destination` of a rule, in the old or the new format.
 pub(super) fn address_text<'a>(node: &'a Node, end: &str) -> &'a str {
@@ -34,7 +36,7 @@ impl Reader<'_> {
         let mut rule = Rule::new(
             &node.origin,
             description(node),
-            Match::between(self.interfaces_of(node), None),
+            Match::between(self.interfaces_of(node, "interface", "interfacenot"), None),
             action,
         );
         node.ignore(BOOKKEEPING);
@@ -72,8 +74,8 @@ impl Reader<'_> {
         rule
     }
 
-    fn interfaces_of(&self, node: &Node) -> Interfaces {
-        let (names, is_negated) = (node.list("interface"), node.flag("interfacenot"));
+    pub(super) fn interfaces_of(&self, node: &Node, list: &str, negation: &str) -> Interfaces {
+        let (names, is_negated) = (node.list(list), node.flag(negation));
         let is_listed = |interface: &Interface| names.iter().any(|it| is_called(interface, it));
         (!names.is_empty() && !names.contains(&"any"))
             .then(|| self.site.interface_names(|it| is_listed(it) != is_negated))
@@ -87,10 +89,34 @@ impl Reader<'_> {
             .or_else(|| kind.parse_literal(text))
     }
 
+    /// An alias or a literal in a condition. An undefined alias becomes a set that the user must fill.
+    fn term_or_set_to_fill(&mut self, kind: SetKind, text: &str) -> Option<Term> {
+        self.term(kind, text).or_else(|| {
+            let is_name = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+            let is_interface = [text, text.trim_end_matches("ip")].iter().any(|id| {
+                self.root
+                    .child("interfaces")
+                    .is_some_and(|it| it.child(id).is_some())
+            });
+            if !is_name || is_interface {
+                return None;
+            }
+            let member = if kind == SetKind::Address && text == "bogons" {
+                Member::BuiltIn("bogons", BuiltInAddresses::Bogons)
+            } else {
+                Member::Unknown(format!("the undefined alias '{}'", shorten(text)))
+            };
+            self.site.sets.term_or_define(kind, text, vec![member])
+        })
+    }
+
     pub(super) fn ports(&mut self, text: Option<&str>) -> Option<Condition> {
         match text {
             None | Some("any") => Some(Condition::default()),
-            Some(list) => Condition::parse_list(list, |it| self.term(SetKind::Port, it)),
+            Some(list) => {
+                Condition::parse_list(list, |it| self.term_or_set_to_fill(SetKind::Port, it))
+            }
         }
     }
 
@@ -105,30 +131,39 @@ impl Reader<'_> {
             is_negated(node, end),
             rule.matching.family,
         );
+        // The products disagree on "not any", and pf expands a negated list to rules that match everything.
+        if is_negated && (text == "any" || text.contains(',')) {
+            return None;
+        }
+        let mut items = text
+            .split(',')
+            .map(|it| self.address_item(it.trim(), family));
+        let first = items.next()??;
+        items
+            .try_fold(first, |all, item| all.or(&item?))?
+            .negated_if(is_negated)
+    }
+
+    fn address_item(&mut self, text: &str, family: Option<Domain>) -> Option<Condition> {
+        let internal = text
+            .strip_prefix("__")
+            .and_then(|it| it.strip_suffix("_network"));
         let subnets: Vec<_> = self
             .site
             .interfaces
             .iter()
-            .filter(|it| is_called(it, text))
+            .filter(|it| is_called(it, internal.unwrap_or(text)))
             .map(|it| it.subnet(family))
             .collect();
-        let condition = match text {
-            // The products disagree on "not any", and pf expands a negated list to rules that match everything.
-            _ if is_negated && (text == "any" || text.contains(',')) => return None,
+        Some(match text {
             "any" => Condition::default(),
             "(self)" => Condition::router(),
             _ if !subnets.is_empty() => Condition::any_of(subnets),
             _ => match self.interface_of_address(text) {
                 Some(interface) => self.own_addresses(interface, family),
-                None => Condition::parse_list(text, |it| {
-                    self.site
-                        .interface(it)
-                        .map(|it| it.subnet(family))
-                        .or_else(|| self.term(SetKind::Address, it))
-                })?,
+                None => Condition::any_of([self.term_or_set_to_fill(SetKind::Address, text)?]),
             },
-        };
-        condition.negated_if(is_negated)
+        })
     }
 
     /// The addresses of `interface`. Only OPNsense counts the virtual ones.

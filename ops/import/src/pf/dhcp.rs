@@ -4,11 +4,13 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::credentials::decode_base64;
 use super::{Reader, description};
-use crate::site::Domain;
 use crate::site::dhcp::{ANY_CLIENT_GETS_A_LEASE, DhcpServer};
-use crate::source::Node;
+use crate::source::{Node, is_unprintable};
 use crate::statement::Statement;
+
+const LOST_OPTION: &str = "clients do not get this DHCP option; add it as a 'custom' one";
 
 impl Reader<'_> {
     pub(super) fn read_dhcp(&mut self) {
@@ -31,28 +33,33 @@ impl Reader<'_> {
         if let Some(dnsmasq) = self.root.get("dnsmasq").filter(|it| it.flag("enable")) {
             self.read_dnsmasq_ranges(dnsmasq);
         }
-        for interface in &mut self.site.interfaces {
-            if self.root.flag("dhcrelay enable")
-                && self
-                    .root
-                    .list("dhcrelay interface")
-                    .contains(&interface.id.as_str())
-            {
-                self.root.copy_lists(
-                    &mut interface.settings,
-                    &[("dhcrelay server", "dhcp-relay")],
-                );
+        self.read_dhcp_relays();
+    }
+
+    fn read_dhcp_relays(&mut self) {
+        let root = self.root;
+        let mut relays = Vec::new();
+        if let Some(relay) = root.get("dhcrelay").filter(|it| it.flag("enable")) {
+            relays.push((relay, relay));
+        }
+        let destinations = root.blocks("OPNsense DHCRelay destinations");
+        for relay in self.enabled_entries("OPNsense DHCRelay relays") {
+            let servers = destinations
+                .iter()
+                .find(|it| it.text("uuid") == relay.text("destination"));
+            relays.extend(servers.map(|it| (relay, *it)));
+        }
+        for (relay, servers) in relays {
+            if servers.text("server").contains(':') {
+                self.site
+                    .notes
+                    .lose_reachability(&relay.origin, "Tandem does not relay DHCPv6");
+                continue;
             }
-            if interface.has_family(Domain::Ipv6)
-                && !self
-                    .root
-                    .all(&format!(
-                        "dhcpdv6 {} ramode assist|unmanaged|stateless|stateless_dhcp",
-                        interface.id
-                    ))
-                    .is_empty()
-            {
-                interface.settings.set("router-advertisement", "true");
+            for id in relay.list("interface") {
+                if let Some(interface) = self.site.interface_mut(id) {
+                    servers.copy_lists(&mut interface.settings, &[("server", "dhcp-relay")]);
+                }
             }
         }
     }
@@ -76,6 +83,13 @@ impl Reader<'_> {
             node.value("defaultleasetime").unwrap_or("7200"),
         );
         read_options(node, &mut server.settings);
+        for option in node.blocks("numberoptions item") {
+            if read_custom_option(option, !self.is_opnsense, &mut server.settings).is_none() {
+                self.site
+                    .notes
+                    .lose_reachability(&option.origin, LOST_OPTION);
+            }
+        }
         for pool in [node].into_iter().chain(node.blocks("pool")) {
             if pool.flag("denyunknown") {
                 self.site.notes.changed(
@@ -133,10 +147,11 @@ impl Reader<'_> {
             &mut server.settings,
             &[("general valid_lifetime", "max-lease-time")],
         );
-        node.copy(&mut server.settings, &[("next_server", "next-server")]);
-        if let Some(options) = node.get("option_data") {
-            read_options(options, &mut server.settings);
-        }
+        node.copy(
+            &mut server.settings,
+            &[("valid_lifetime", "max-lease-time")],
+        );
+        self.read_kea_options(node, &mut server.settings);
         let pools = node
             .list("pools")
             .join(" ")
@@ -159,9 +174,21 @@ impl Reader<'_> {
                 server.add_reservation(host, ("ip_address", "hw_address"), host.text("hostname"))
             {
                 block.describe(description(host));
+                self.read_kea_options(host, block);
             }
         }
         self.site.dhcp_servers.push(server);
+    }
+
+    fn read_kea_options(&mut self, node: &Node, target: &mut Statement) {
+        for options in [node].into_iter().chain(node.get("option_data")) {
+            read_options(options, target);
+            for lost in
+                options.blocks("option|static_routes|classless_static_route|tftp_server_name")
+            {
+                self.site.notes.lose_reachability(&lost.origin, LOST_OPTION);
+            }
+        }
     }
 
     fn read_dnsmasq_ranges(&mut self, dnsmasq: &Node) {
@@ -204,6 +231,18 @@ impl Reader<'_> {
                 }
             }
             let Some(mut server) = server else { continue };
+            let is_own = |it: &&Node| ["", interface.id.as_str()].contains(&it.text("interface"));
+            for option in dnsmasq
+                .blocks("dhcp_options|dhcp_boot")
+                .into_iter()
+                .filter(is_own)
+            {
+                if read_dnsmasq_option(option, &mut server.settings).is_none() {
+                    self.site
+                        .notes
+                        .lose_reachability(&option.origin, LOST_OPTION);
+                }
+            }
             for host in hosts
                 .iter()
                 .filter(|it| address_of(it, "ip").is_some() && it.value("hwaddr").is_some())
@@ -228,8 +267,61 @@ fn read_options(node: &Node, target: &mut Statement) {
         target,
         &[
             ("domain|domain_name", "domain-name"),
-            ("nextserver", "next-server"),
+            ("nextserver|next_server", "next-server"),
             ("filename|boot_file_name", "boot-file"),
         ],
     );
+}
+
+fn read_custom_option(option: &Node, is_base64: bool, target: &mut Statement) -> Option<()> {
+    let stored = option.value("value")?;
+    let value = if is_base64 {
+        decode_base64(stored)?
+    } else {
+        stored.to_owned()
+    };
+    let kind = match option.text("type") {
+        "text" => "string",
+        "string" if value.starts_with('"') => "string",
+        "ip-address" => "ipv4-address",
+        "boolean" => "boolean",
+        "unsigned integer 8" => "uint8",
+        "unsigned integer 16" => "uint16",
+        "unsigned integer 32" => "uint32",
+        _ => return None,
+    };
+    let code = option
+        .value("number")
+        .filter(|_| !value.contains(is_unprintable))?;
+    let custom = target.add_block("custom", &[code]);
+    custom.set("encoded-type", kind);
+    for item in value.split(|c| c == ',' && kind != "string") {
+        custom.add_leaf("value", item.trim().trim_matches('"'));
+    }
+    Some(())
+}
+
+fn read_dnsmasq_option(option: &Node, target: &mut Statement) -> Option<()> {
+    // dnsmasq reads 0.0.0.0 as its own address.
+    if option.value("tag").is_some()
+        || option.text("type") == "match"
+        || option.list("value").contains(&"0.0.0.0")
+    {
+        return None;
+    }
+    if option.word() == "dhcp_boot" {
+        option.copy(
+            target,
+            &[("filename", "boot-file"), ("address", "next-server")],
+        );
+        return Some(());
+    }
+    match option.text("option") {
+        "3" => option.copy_lists(target, &[("value", "router")]),
+        "6" => option.copy_lists(target, &[("value", "domain-server")]),
+        "15" => option.copy(target, &[("value", "domain-name")]),
+        "42" => option.copy_lists(target, &[("value", "ntp-server")]),
+        _ => return None,
+    }
+    Some(())
 }

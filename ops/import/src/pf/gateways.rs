@@ -10,10 +10,12 @@ use crate::site::{Domain, Gateway, Route, UplinkGroup, parse_prefix};
 use crate::source::Node;
 
 /// The names of an interface's automatic gateways end with these.
-const AUTOMATIC_GATEWAYS: [(&str, Domain); 6] = [
+const AUTOMATIC_GATEWAYS: [(&str, Domain); 8] = [
     ("DHCP", Domain::Ipv4),
     ("PPPOE", Domain::Ipv4),
     ("VTIV4", Domain::Ipv4),
+    ("VPNV4", Domain::Ipv4),
+    ("VPNV6", Domain::Ipv6),
     ("DHCP6", Domain::Ipv6),
     ("SLAAC", Domain::Ipv6),
     ("VTIV6", Domain::Ipv6),
@@ -28,15 +30,25 @@ impl Reader<'_> {
             self.read_gateway(item);
         }
         for group in self.root.blocks("gateways gateway_group") {
-            let member = |item: &str| {
+            // An item of the older form, NAME|TIER, names its own tier.
+            let member = |(tier, item): (u16, &str)| {
                 let mut fields = item.split('|');
                 let gateway = self.gateways.get(fields.next()?)?.first()?.clone();
                 Some(Gateway {
-                    priority: fields.next().unwrap_or("1").parse().ok()?,
+                    priority: fields.next().map_or(Ok(tier), str::parse).ok()?,
                     ..gateway
                 })
             };
-            let mut members: Vec<_> = group.list("item").into_iter().filter_map(member).collect();
+            let tiers = (1..).zip(["item", "item2", "item3", "item4", "item5"]);
+            let items = tiers
+                .flat_map(|(tier, path)| group.list(path).into_iter().map(move |it| (tier, it)));
+            let members: Vec<_> = items.map(member).collect();
+            if members.contains(&None) {
+                self.site
+                    .notes
+                    .lose_reachability(&group.origin, "a gateway of this group is not imported");
+            }
+            let mut members: Vec<_> = members.into_iter().flatten().collect();
             members.sort_by_key(|it| it.priority);
             self.gateways.insert(group.text("name").to_owned(), members);
         }
@@ -187,7 +199,7 @@ impl Reader<'_> {
         };
         let gateway = self.gateways.get(name).and_then(|it| it.first());
         if gateway.is_none() && !name.starts_with("Null") {
-            self.site.notes.changed(
+            self.site.notes.lose_reachability(
                 &node.origin,
                 "its gateway is not imported, so it is a blackhole route",
             );

@@ -4,11 +4,12 @@ use std::rc::Rc;
 
 use ipnet::IpNet;
 
+use super::credentials::decode_base64;
 use super::{Reader, description};
 use crate::report::ImportError;
 use crate::site::Route;
 use crate::site::interface::{Interface, secret, wireguard_key};
-use crate::source::Node;
+use crate::source::{Node, is_unprintable};
 use crate::statement::Statement;
 
 /// The prefixes of FreeBSD devices that Tandem cannot replace.
@@ -71,9 +72,12 @@ impl Reader<'_> {
             self.site.add_interface(interface)?;
         }
         let Some(interface) = self.site.interface_mut(device) else {
-            self.site
-                .notes
-                .drop_node(node, "Tandem has no interface of this kind");
+            node.mark_read();
+            if device != "lo0" {
+                self.site
+                    .notes
+                    .lose_reachability(&node.origin, "Tandem has no interface of this kind");
+            }
             self.site.routes.extend(
                 addresses
                     .filter(|it| !it.addr().is_loopback())
@@ -93,6 +97,14 @@ impl Reader<'_> {
                 .set("enforced-mss", &size.saturating_sub(40).to_string());
         }
         read_clients(node, &mut interface.settings);
+        for kind in ["ipaddr pptp|l2tp|ppp", "ipaddrv6 6rd|6to4"]
+            .into_iter()
+            .flat_map(|it| node.all(it))
+        {
+            self.site
+                .notes
+                .lose_reachability(&kind.origin, "Tandem has no uplink of this kind");
+        }
         Ok(())
     }
 
@@ -127,7 +139,9 @@ impl Reader<'_> {
             pppoe.set(
                 "password",
                 &secret(
-                    &decode_base64(ppp.text("password")).unwrap_or_default(),
+                    &decode_base64(ppp.text("password"))
+                        .filter(|it| !it.contains(is_unprintable))
+                        .unwrap_or_default(),
                     "the PPPoE password",
                 ),
             );
@@ -161,7 +175,7 @@ impl Reader<'_> {
             .map(|it| it.name.clone())
             .zip(self.site.interface_mut(node.word()))
         else {
-            return self.site.notes.dropped(
+            return self.site.notes.lose_reachability(
                 &node.origin,
                 "its IPv6 subnet follows an interface that has no DHCPv6 client",
             );
@@ -187,6 +201,16 @@ impl Reader<'_> {
         self.root.blocks("virtualip vip").into_iter().find(is_named)
     }
 
+    /// The IDs of the interfaces that `names` mean, directly or by a virtual address.
+    pub(super) fn interface_ids(&self, names: &[&str]) -> Vec<String> {
+        let id_of = |name: &&str| {
+            self.virtual_address_called(name)
+                .map_or(*name, |it| it.text("interface"))
+                .to_owned()
+        };
+        names.iter().map(id_of).collect()
+    }
+
     fn read_virtual_address(&mut self, node: &Node) {
         let id = self
             .virtual_address_called(node.text("interface"))
@@ -194,8 +218,9 @@ impl Reader<'_> {
             .text("interface")
             .to_owned();
         if !matches!(node.text("mode"), "carp" | "ipalias") {
-            return self.site.notes.drop_node(
-                node,
+            node.mark_read();
+            return self.site.notes.lose_reachability(
+                &node.origin,
                 "Tandem answers ARP for the addresses that NAT uses, and for no others",
             );
         }
@@ -210,6 +235,11 @@ impl Reader<'_> {
                 .drop_node(node, "it is not an address of an imported interface");
         };
         node.ignore("type|uniqid");
+        if matches!(address, IpNet::V6(it) if it.addr().is_unicast_link_local()) {
+            interface
+                .settings
+                .set_default("link-local-address", &address.addr().to_string());
+        }
         if node.text("mode") == "ipalias" {
             return interface.addresses.push(address);
         }
@@ -252,21 +282,4 @@ fn read_clients(node: &Node, settings: &mut Statement) {
             client.set("prefix-length-hint", &(64 - bits).to_string());
         }
     }
-}
-
-/// Decodes printable text from base64.
-fn decode_base64(text: &str) -> Option<String> {
-    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0, 0);
-    for digit in text.trim_end_matches('=').chars() {
-        bits = (bits << 6 | DIGITS.find(digit)?) & 0xffff;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push(u8::try_from(bits >> count & 0xff).ok()?);
-        }
-    }
-    String::from_utf8(bytes)
-        .ok()
-        .filter(|it| !it.contains(crate::source::is_unprintable))
 }

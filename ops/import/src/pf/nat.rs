@@ -92,10 +92,14 @@ impl Reader<'_> {
         let interface = self.interface_of_address(address_text(node, "destination"));
         let interface = interface
             .filter(|it| it.is_dynamic(Domain::of(target)) && !is_negated(node, "destination"));
+        let default = self
+            .root
+            .value("OPNsense Firewall Filter settings nat reflection_dnat");
         let is_reflected = match node.text("natreflection") {
-            "" | "default" => {
-                self.root.has("system") && !self.root.flag("system disablenatreflection")
-            }
+            "" | "default" => default.map_or_else(
+                || self.root.has("system") && !self.root.flag("system disablenatreflection"),
+                |it| it != "0",
+            ),
             mode => mode != "disable",
         };
         let bypasses_rules = node.list("associated-rule-id|pass").contains(&"pass");
@@ -103,17 +107,18 @@ impl Reader<'_> {
         node.ignore_unset("tagged");
         rule.omit_unread(node);
         let public_interface = interface.map(|it| it.name.clone());
-        if node.text("pass") == "rule" {
-            self.site.notes.changed(&node.origin, "its generated firewall rule is not in the file; add an 'allow' rule for the server");
-        }
-        self.site.forwards.push(PortForward {
+        let forward = PortForward {
             rule,
             public_interface,
             target,
             target_port,
             is_reflected,
             bypasses_rules,
-        });
+        };
+        if node.text("pass") == "rule" {
+            self.forward_rules.push(forward.allowing_rule());
+        }
+        self.site.forwards.push(forward);
         Some(())
     }
 
@@ -184,7 +189,7 @@ impl Reader<'_> {
                 translation.set("port-mode", "static");
             }
         }
-        node.ignore("target|targetip|targetip_subnet|target_subnet|staticnatport|poolopts|poolopts_sourcehashkey|source_hash_key|tag|endpoint-independent");
+        node.ignore("target|targetip|targetip_subnet|target_subnet|staticnatport|poolopts|poolopts_sourcehashkey|source_hash_key|tag|endpoint-independent|eimnat");
         node.ignore_unset("tagged|natport|target_port");
         rule.omit_unread(node);
         self.site.nat_rules.push(NatRule { rule, translation });

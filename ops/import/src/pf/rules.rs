@@ -5,26 +5,29 @@
 
 use std::rc::Rc;
 
+use config::schema::firewall::BuiltInAddresses;
+
 use super::Reader;
 use crate::report::ImportError;
 use crate::site::condition::{Condition, Term};
 use crate::site::interface::Interface;
-use crate::site::rule::{Action, Combiner, Match, Rule};
-use crate::site::sets::{Member, SetDefinition, SetKind};
+use crate::site::rule::{Action, Combiner, Interfaces, Match, Rule, common_interfaces};
+use crate::site::sets::{Member, SetKind};
 use crate::site::{Domain, Gateway, UplinkGroup};
 use crate::source::Node;
 
-const PRIVATE_NETWORKS: &str = "10.0.0.0/8 127.0.0.0/8 172.16.0.0/12 192.168.0.0/16 fc00::/7";
-const FURTHER_PRIVATE_NETWORKS_OF_OPNSENSE: &str = "100.64.0.0/10 169.254.0.0/16";
+/// The shared address space of RFC 6598, which OPNsense counts as private, and pfSense as a bogon.
+const SHARED_SPACE: &str = "100.64.0.0/10";
 
 /// The restrictions that Tandem lacks. The file has them as empty elements if they are not used.
 const OPTIONAL_RESTRICTIONS: &str = "tagged|max|max-src-nodes|max-src-conn|max-src-states|max-src-conn-rate|max-src-conn-rates|\
-    max-pkt-rate-number|max-pkt-rate-seconds|overload|os|sched|tos|dscp|tcpflags1|tcpflags2|divert-to|shaper1|shaper2|\
+    max-pkt-rate-number|max-pkt-rate-seconds|overload|os|tos|dscp|tcpflags1|tcpflags2|divert-to|shaper1|shaper2|\
     dnpipe|pdnpipe|bridgeto|srcmac|dstmac";
 
 /// The options that do not affect which flows a rule allows.
-const OPTIONS: &str = "tag|statetimeout|statepolicy|state-policy|udp-first|udp-multiple|udp-single|adaptivestart|adaptiveend|\
-    defaultqueue|ackqueue|set-prio|set-prio-low|vlanprioset|allowopts|disablereplyto|replyto|reply-to|nopfsync|tcpflags_any|pflow";
+const OPTIONS: &str = "statetimeout|statepolicy|state-policy|udp-first|udp-multiple|udp-single|adaptivestart|adaptiveend|\
+    defaultqueue|ackqueue|set-prio|set-prio-low|vlanprioset|allowopts|disablereplyto|replyto|reply-to|nopfsync|tcpflags_any|pflow|\
+    scrub_no_df|scrub_random_id|scrub_max_mss|scrub_min_ttl|scrub_set_tos";
 
 /// The rules of one direction.
 #[derive(Default)]
@@ -42,6 +45,13 @@ impl Direction {
         }
     }
 
+    /// The rules for a direction whose default is to allow, without those that only repeat the default.
+    fn exceptions(self) -> Vec<Rule> {
+        let mut rules = self.first_match_order();
+        while rules.pop_if(|it| !it.action.denies()).is_some() {}
+        rules
+    }
+
     fn first_match_order(mut self) -> Vec<Rule> {
         self.quick
             .extend(self.last_match.into_iter().rev().flatten());
@@ -52,28 +62,18 @@ impl Direction {
 impl Reader<'_> {
     pub(super) fn read_rules(&mut self) -> Result<(), ImportError> {
         let (mut inbound, mut outbound) = (Direction::default(), Direction::default());
+        let mut own = Direction::default();
         inbound.quick = self.automatic_rules();
         let mut nodes =
             super::sequence::sort_rules(self.root.blocks("OPNsense Firewall Filter rules rule"));
         nodes.extend(self.root.blocks("filter rule"));
-        let mut combiner = Combiner::default();
-        combiner.count(0, nodes.len())?;
+        Combiner::default().count(0, nodes.len())?;
         nodes.sort_by_cached_key(|it| self.section_of(it));
+        let has_simple_tags = self.has_simple_tags(&nodes);
         for node in nodes {
-            let is_floating = node.flag("floating");
-            let is_quick = if node.has("quick") {
-                node.flag("quick")
-            } else {
-                !is_floating
-            };
-            let direction = match node
-                .value("direction")
-                .filter(|_| self.is_opnsense || is_floating)
-            {
-                None if is_floating && !self.is_opnsense => "any",
-                given => given.unwrap_or("in"),
-            };
+            let (is_quick, direction) = (is_quick(node), self.direction_of(node));
             let gateway = node.value("gateway");
+            let required_tag = has_simple_tags.then(|| node.value("tagged")).flatten();
             let Some(mut rule) = self.read_rule(node) else {
                 continue;
             };
@@ -81,28 +81,82 @@ impl Reader<'_> {
             {
                 rule.omit_setting("direction or gateway");
             }
+            let received = self.interfaces_of(node, "received-on", "received-on-not");
             if direction != "in" {
-                outbound.add(self.outbound_rules(rule.clone()), is_quick);
+                // No inbound rule tags the router's own packets.
+                if received.is_none() && node.value("tagged").is_none() {
+                    own.add(Vec::from_iter(own_rule(&rule)), is_quick);
+                }
+                rule.tag = required_tag.map(str::to_owned);
+                outbound.add(
+                    self.outbound_rules(rule.clone(), received.clone()),
+                    is_quick,
+                );
             }
-            if direction != "out" {
+            if direction != "out" && required_tag.is_none() {
+                rule.tag = node.value("tag").map(str::to_owned);
+                rule.matching.ingress =
+                    common_interfaces(rule.matching.ingress.as_ref(), received.as_ref());
                 inbound.add(self.with_gateway(rule, gateway), is_quick);
             }
         }
+        inbound.add(std::mem::take(&mut self.forward_rules), true);
         inbound.add(self.automatic_ipsec_rules(), false);
-        let mut outbound = outbound.first_match_order();
-        while outbound
-            .pop_if(|it| !it.action.denies() && it.omissions.is_empty())
-            .is_some()
-        {}
+        self.site.own_rules = own.exceptions();
+        self.combine(inbound, outbound)
+    }
+
+    /// Lets the outbound rules decide the flows that the inbound ones allow.
+    fn combine(&mut self, inbound: Direction, outbound: Direction) -> Result<(), ImportError> {
+        let mut combiner = Combiner::default();
+        let mut outbound = outbound.exceptions();
         outbound.push(Rule::allow_all());
-        let (unmatched, inbound) = inbound
+        let (unmatched, inbound): (Vec<_>, Vec<_>) = inbound
             .first_match_order()
             .into_iter()
             .partition(|it| it.matching.is_empty());
-        self.site.rules = combiner.continue_with(inbound, Action::Allow, &outbound)?;
+        for rule in inbound {
+            combiner.count(1, self.site.rules.len())?;
+            if rule.action == Action::Allow {
+                let next = outbound
+                    .iter()
+                    .filter(|it| it.tag.is_none() || it.tag == rule.tag);
+                self.site.rules.extend(combiner.restrict(&rule, next)?);
+            } else {
+                self.site.rules.push(rule);
+            }
+        }
         self.site.rules.extend(unmatched);
+        outbound.retain(|it| it.tag.is_none());
         self.site.outbound_rules = outbound;
         Ok(())
+    }
+
+    fn direction_of<'a>(&self, node: &'a Node) -> &'a str {
+        let is_floating = node.flag("floating");
+        match node
+            .value("direction")
+            .filter(|_| self.is_opnsense || is_floating)
+        {
+            None if is_floating && !self.is_opnsense => "any",
+            given => given.unwrap_or("in"),
+        }
+    }
+
+    /// Whether a flow can get a tag only from the inbound rule that decides it.
+    fn has_simple_tags(&self, rules: &[&Node]) -> bool {
+        let decides = |it: &&Node| {
+            is_quick(it) && self.direction_of(it) == "in" && it.text("type|action") != "match"
+        };
+        let others = [
+            "nat|ethernet rule tag",
+            "nat outbound rule tag",
+            "OPNsense Firewall Filter snatrules rule tag",
+        ];
+        rules
+            .iter()
+            .all(|it| it.value("tag").is_none() || decides(it))
+            && others.iter().all(|it| self.root.value(it).is_none())
     }
 
     /// Sorts floating rules before group rules, and those before interface rules.
@@ -169,6 +223,13 @@ impl Reader<'_> {
             rule.omit_setting("VLAN priority");
         }
         read_icmp_types(node, &mut rule);
+        if let Some(name) = node.value("sched") {
+            rule.schedule = self.schedules.get(name).cloned();
+            if rule.schedule.is_none() {
+                rule.omit_setting("schedule");
+            }
+        }
+        node.ignore("tag|received-on|received-on-not");
         node.ignore_unset(OPTIONAL_RESTRICTIONS);
         for option in node
             .all(OPTIONS)
@@ -184,22 +245,10 @@ impl Reader<'_> {
     }
 
     /// Turns the interfaces of `rule` into egress interfaces.
-    fn outbound_rules(&mut self, mut rule: Rule) -> Vec<Rule> {
-        let egress = rule
-            .matching
-            .ingress
-            .take()
+    fn outbound_rules(&self, mut rule: Rule, ingress: Interfaces) -> Vec<Rule> {
+        let egress = std::mem::replace(&mut rule.matching.ingress, ingress)
             .unwrap_or_else(|| self.site.interface_names(|_| true));
         let has_source = !rule.matching.source.is_any() || !rule.matching.source_port.is_any();
-        if rule.action.denies()
-            && rule.is_enabled
-            && (!has_source || rule.matching.source == Condition::router())
-        {
-            self.site.notes.require_decision(
-                &rule.origin,
-                "this rule no longer applies to the router's own traffic",
-            );
-        }
         let named = self
             .root
             .list("nat outbound rule interface")
@@ -238,13 +287,25 @@ impl Reader<'_> {
         let local = rule
             .within(&Match::to_router())
             .filter(|_| rule.matching.destination.has_only_exclusions());
+        // pfSense exempts the networks of VPNs from the gateway of a rule for any destination.
+        let exempts_vpns = !self.is_opnsense
+            && rule.matching.destination.is_any()
+            && !self.root.flag("system disablenegate");
+        let tunnels = self.site.interface_names(|it| {
+            let is_policy_based = !it.settings.find_all("ipsec subnet-pair").is_empty();
+            exempts_vpns
+                && (is_policy_based
+                    || it.has_setting("remote-network")
+                    || it.has_setting("openvpn-server"))
+        });
+        let to_tunnels = rule.within(&Match::between(None, Some(tunnels)));
         if !self.route_ingress_by(&rule, &gateways) {
             rule.omit_setting("gateway");
         }
         if !gateways.is_empty() {
             rule.matching.egress = Some(gateways.into_iter().map(|it| it.interface).collect());
         }
-        [Some(rule), local, Some(others)]
+        [to_tunnels, Some(rule), local, Some(others)]
             .into_iter()
             .flatten()
             .collect()
@@ -279,6 +340,7 @@ impl Reader<'_> {
                 && group_of(Some(&it.name)).is_none()
         };
         let is_general = rule.is_enabled
+            && rule.schedule.is_none()
             && rule.omissions.is_empty()
             && matching.protocol.is_any()
             && matching.destination.has_only_exclusions();
@@ -319,36 +381,40 @@ impl Reader<'_> {
                 Action::Drop,
             ));
         }
-        let further = if self.is_opnsense {
-            FURTHER_PRIVATE_NETWORKS_OF_OPNSENSE
+        let literals = |list: &'static str| list.split(' ').filter_map(Term::address);
+        let ((private, exceptions), bogons) = if self.is_opnsense {
+            (("127.0.0.0/8 169.254.0.0/16", ""), "")
         } else {
-            ""
+            (("127.0.0.0/8", SHARED_SPACE), SHARED_SPACE)
         };
-        let private = PRIVATE_NETWORKS
-            .split(' ')
-            .chain(further.split(' '))
-            .filter_map(Term::address)
-            .map(Member::Literal)
-            .collect();
-        let bogons = vec![Member::Unknown(
-            "the downloaded bogon list, such as 240.0.0.0/4, or set a 'url' instead".to_owned(),
-        )];
-        for (flag, name, members) in [
-            ("blockpriv", "private-networks", private),
-            ("blockbogons", "bogons", bogons),
+        for (flag, name, list, further, exceptions) in [
+            (
+                "blockpriv",
+                "private-networks",
+                Member::BuiltIn("private", BuiltInAddresses::Private),
+                private,
+                exceptions,
+            ),
+            (
+                "blockbogons",
+                "bogon-networks",
+                Member::BuiltIn("bogons", BuiltInAddresses::Bogons),
+                bogons,
+                "",
+            ),
         ] {
             let ingress = self
                 .site
                 .interface_names(|it| self.root.flag(&format!("interfaces {} {flag}", it.id)));
             if !ingress.is_empty() {
-                let set = SetDefinition {
-                    origin: Rc::default(),
-                    name: name.to_owned(),
-                    description: String::new(),
-                    members,
-                };
-                self.site.sets.define(SetKind::Address, name, set);
-                let source = Condition::any_of(self.site.sets.term(SetKind::Address, name));
+                let members = [list]
+                    .into_iter()
+                    .chain(literals(further).map(Member::Literal));
+                let set = self
+                    .site
+                    .sets
+                    .term_or_define(SetKind::Address, name, members.collect());
+                let source = Condition::any_of(set).except(literals(exceptions));
                 rules.push(Rule::new(
                     &Rc::default(),
                     &format!("block {name}"),
@@ -362,6 +428,26 @@ impl Reader<'_> {
         }
         rules
     }
+}
+
+fn is_quick(rule: &Node) -> bool {
+    if rule.has("quick") {
+        rule.flag("quick")
+    } else {
+        !rule.flag("floating")
+    }
+}
+
+/// The part of an outbound rule that applies to the router's own traffic.
+fn own_rule(rule: &Rule) -> Option<Rule> {
+    let mut rule = rule.clone();
+    let matching = &mut rule.matching;
+    matching.egress = matching.ingress.take();
+    if !matching.source.has_only_exclusions() && matching.source != Condition::router() {
+        return None;
+    }
+    matching.source = matching.source.and(&Condition::router())?;
+    (rule.is_enabled && !rule.matching.is_empty()).then_some(rule)
 }
 
 /// Only echo requests open ICMP sessions, so a rule for other types matches nothing.

@@ -15,35 +15,79 @@ const FILTER_SWITCHES: [&str; 8] = [
     "installedpackages squid config enable_squid on",
 ];
 
+/// The switches of the services that hosts may depend on.
+const SERVICE_SWITCHES: [&str; 16] = [
+    "igmpproxy igmpentry",
+    "dhcrelay6|l2tp mode|enable",
+    "pppoes pppoe",
+    "proxyarp proxyarpnet",
+    "dnsupdates * enable",
+    "system tftpinterface",
+    "installedpackages miniupnpd|tailscale|frr|frrbgp|frrospfd|siproxdsettings|ftpproxy config enable|proxy_enable",
+    "installedpackages haproxy enable",
+    "OPNsense HAProxy|Nginx|postfix|bind|freeradius|siproxd general enabled",
+    "OPNsense tailscale settings enabled",
+    "OPNsense zerotier|ndproxy enabled",
+    "OPNsense ftpproxies ftpproxy enabled",
+    "OPNsense quagga ospf6|rip|static enabled",
+    "OPNsense unboundplus general dns64 1",
+    "OPNsense Swanctl SPDs SPD enabled",
+    "Pischem caddy general enabled",
+];
+
 impl Reader<'_> {
-    pub(super) fn report_unconverted(&mut self) {
-        let root = self.root;
-        let mut tunnels = self.enabled_entries("openvpn openvpn-server|openvpn-client");
-        tunnels.extend(self.enabled_entries("OPNsense OpenVPN Instances Instance"));
-        tunnels.retain(|it| !it.flag("disable"));
-        let notes = &mut self.site.notes;
+    fn report_switches(&mut self) {
+        let (root, notes) = (self.root, &mut self.site.notes);
+        let switched_on = |paths: &[&str]| {
+            let switches = paths.iter().flat_map(|it| root.all(it));
+            switches
+                .filter(|it| it.all("0|off").is_empty())
+                .collect::<Vec<_>>()
+        };
+        for switch in switched_on(&SERVICE_SWITCHES) {
+            switch.mark_read();
+            notes.lose_reachability(&switch.origin, "this service is not carried over");
+        }
+        for switch in switched_on(&[
+            "system disablefilter",
+            "OPNsense Firewall Filter settings filter disabled",
+        ]) {
+            notes.lose_reachability(
+                &switch.origin,
+                "the rules and NAT apply, although the source had turned them off",
+            );
+        }
+        for switch in switched_on(&[
+            "syslog enable",
+            "OPNsense Syslog destinations destination enabled",
+        ]) {
+            notes.lose_protection(&switch.origin, "this server no longer gets the logs");
+        }
         notes.drop_restrictions(
-            tunnels,
-            "this OpenVPN tunnel is left out, and its traffic may leave unencrypted",
+            switched_on(&FILTER_SWITCHES),
+            "traffic passes without this filter",
         );
-        let switches = FILTER_SWITCHES
-            .iter()
-            .flat_map(|it| root.all(it))
-            .filter(|it| it.all("0|off").is_empty());
-        notes.drop_restrictions(switches, "traffic passes without this filter");
+    }
+
+    pub(super) fn report_unconverted(&mut self) {
+        self.report_switches();
+        let root = self.root;
+        let notes = &mut self.site.notes;
         notes.drop_restrictions(
             root.blocks("bridges bridged"),
             "Tandem neither creates this bridge nor filters between its members",
         );
         for lagg in root.blocks("laggs lagg") {
-            notes.drop_node(
-                lagg,
+            lagg.mark_read();
+            notes.lose_reachability(
+                &lagg.origin,
                 "create a bond in Linux, and name it in 'interface-name'",
             );
         }
         for access in root.all("system webgui|ssh|enablesshd") {
-            notes.drop_node(
-                access,
+            access.mark_read();
+            notes.lose_reachability(
+                &access.origin,
                 "management access stays closed until you add a host-service and a rule",
             );
         }
@@ -53,6 +97,12 @@ impl Reader<'_> {
             .chain(root.blocks("sysctl"))
         {
             notes.drop_node(option, "not carried over");
+        }
+        for settings in root.all("OPNsense Firewall Filter settings") {
+            notes.drop_node(
+                settings,
+                "the options of pf, such as its limits and logging, are not carried over",
+            );
         }
         root.ignore("version|revision|lastchange");
         root.ignore("filter|nat separator");

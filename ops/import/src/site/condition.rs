@@ -163,6 +163,13 @@ impl Condition {
         self
     }
 
+    /// The condition that matches where either does. `None` unless both only list values, and not too many.
+    pub(crate) fn or(&self, other: &Self) -> Option<Self> {
+        let terms = [&**self.any_of.as_ref()?, &**other.any_of.as_ref()?].concat();
+        let is_plain = self.none_of.is_empty() && other.none_of.is_empty();
+        (is_plain && terms.len() <= MAX_SPANS).then(|| Self::any_of(terms))
+    }
+
     /// The opposite condition if `is_negated`. `None` if one condition cannot express it.
     pub(crate) fn negated_if(self, is_negated: bool) -> Option<Self> {
         match &self.any_of {

@@ -75,7 +75,12 @@ impl Interface {
     }
 
     pub(crate) fn is_dynamic(&self, family: Domain) -> bool {
-        self.is_client(family) || family == Domain::Ipv6 && self.has_setting("delegated-subnet")
+        let other = if family == Domain::Ipv6 {
+            "delegated-subnet"
+        } else {
+            "openvpn-client"
+        };
+        self.is_client(family) || self.has_setting(other)
     }
 
     pub(crate) fn has_family(&self, family: Domain) -> bool {

@@ -127,6 +127,10 @@ pub(crate) struct Rule {
     pub(crate) action: Action,
     pub(crate) is_logged: bool,
     pub(crate) is_enabled: bool,
+    /// The name of the schedule outside which the rule is skipped.
+    pub(crate) schedule: Option<String>,
+    /// The tag that an inbound rule of pf gives to its flows, or that an outbound one requires.
+    pub(crate) tag: Option<String>,
     /// The parts of the source rule that Tandem cannot express. `matching` then selects at least the flows that the
     /// source rule does, and the user must decide whether to enable the rule.
     pub(crate) omissions: Vec<String>,
@@ -149,6 +153,8 @@ impl Rule {
             action,
             is_logged: false,
             is_enabled: true,
+            schedule: None,
+            tag: None,
             omissions: Vec::new(),
             exemptions: Vec::new(),
         }
@@ -199,7 +205,10 @@ impl Rule {
 
     /// Whether no flow of `matching` gets past this rule.
     pub(crate) fn decides_all(&self, matching: &Match) -> bool {
-        self.is_enabled && self.omissions.is_empty() && self.matching.covers(matching)
+        self.is_enabled
+            && self.schedule.is_none()
+            && self.omissions.is_empty()
+            && self.matching.covers(matching)
     }
 
     /// This rule for only the flows of `scope`; `None` if there are none.
@@ -265,6 +274,11 @@ impl Combiner {
             if let Some(mut rule) = inner.within(&outer.matching) {
                 rule.is_logged |= outer.is_logged;
                 rule.is_enabled &= outer.is_enabled;
+                if let Some(schedule) = &outer.schedule
+                    && rule.schedule.get_or_insert_with(|| schedule.clone()) != schedule
+                {
+                    rule.omit(format!("the schedule {schedule}"));
+                }
                 for omission in &outer.omissions {
                     rule.omit(omission.clone());
                 }

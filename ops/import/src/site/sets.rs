@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use config::schema::firewall::BuiltInAddresses;
+
 use super::condition::Term;
 use super::names::UniqueNames;
 use crate::report::ImportNotes;
@@ -31,6 +33,8 @@ pub(crate) enum Member {
     Literal(Term),
     /// The key of another set.
     Set(String),
+    /// The keyword of a list that Tandem ships, and the list.
+    BuiltIn(&'static str, BuiltInAddresses),
     HostName(String),
     Url(String),
     /// Members that the user must supply, with their description.
@@ -72,6 +76,25 @@ impl Sets {
         self.resolve(kind, key, 0).map(|it| it.0)
     }
 
+    /// The term that refers to the set `key`, which gets `members` unless it is defined.
+    pub(crate) fn term_or_define(
+        &mut self,
+        kind: SetKind,
+        key: &str,
+        members: Vec<Member>,
+    ) -> Option<Term> {
+        if self.term(kind, key).is_none() {
+            let set = SetDefinition {
+                origin: Rc::default(),
+                name: key.to_owned(),
+                description: String::new(),
+                members,
+            };
+            self.define(kind, key, set);
+        }
+        self.term(kind, key)
+    }
+
     fn resolve(&mut self, kind: SetKind, key: &str, depth: usize) -> Option<(Term, bool)> {
         let key = (kind, key.to_owned());
         // A set is in neither map while it is converted, so a cycle ends as an unknown member.
@@ -106,6 +129,10 @@ impl Sets {
         for member in set.members {
             let (leaf, (term, is_known)) = match member {
                 Member::Literal(term) => (leaf, (term, true)),
+                Member::BuiltIn(keyword, list) => {
+                    let prefixes: Vec<_> = list.prefixes().map(Term::prefix).collect();
+                    ("built-in", (Term::named(keyword, &prefixes), true))
+                }
                 Member::HostName(host) => ("host-name", (Term::dynamic(kind, &host), true)),
                 Member::Url(url) => ("url", (Term::dynamic(kind, &url), true)),
                 Member::Unknown(what) => (leaf, unknown(&what)),

@@ -35,6 +35,7 @@ impl Site {
         precedence::omit_shadowed_denials(&mut self);
         nat::write_nat(&mut self);
         std::mem::take(&mut self.sets).write(&mut authority, &mut self.notes);
+        authority.body.append(&mut self.schedules);
         rules::write_rules(&mut self, authority.add_block("firewall", &[]));
         let router = authority.add_block("router", &["pair"]);
         router.add_block("node", &["a"]);

@@ -110,31 +110,34 @@ fn resolve_public_addresses(site: &mut Site, forward: &mut PortForward) {
     }
 }
 
-/// The entry of each of `forwards`, or `None` for one that needs a NAT rule. Rules come before entries, so that
-/// includes a forward that overlaps a later rule.
+/// The entry of each of `forwards`, or `None` for one that needs a NAT rule. That includes each forward that overlaps
+/// such a rule, because only rules have an order.
 fn entries_of(
     site: &Site,
     forwards: &[PortForward],
 ) -> Result<Vec<Option<Statement>>, ImportError> {
     let uplinks = site.interface_names(Interface::is_uplink);
-    let (mut entries, mut later_rules, mut work) = (Vec::new(), Vec::new(), Combiner::default());
-    for forward in forwards.iter().rev() {
-        work.count(later_rules.len(), 0)?;
+    let (mut entries, mut unchecked, mut work) = (Vec::new(), Vec::new(), Combiner::default());
+    for forward in forwards {
         let (rule, ingress) = (
             rule_with_reflection(forward),
             &forward.rule.matching.ingress,
         );
-        let entry = entry_of(forward).filter(|_| {
-            ingress.as_ref().is_none_or(|it| it.is_subset(&uplinks))
-                && later_rules.iter().all(|it| rule.within(it).is_none())
-        });
+        let entry =
+            entry_of(forward).filter(|_| ingress.as_ref().is_none_or(|it| it.is_subset(&uplinks)));
         if entry.is_none() {
-            later_rules.push(rule.matching);
+            unchecked.push(rule.matching.clone());
         }
-        entries.push(entry);
+        entries.push(entry.map(|it| (it, rule)));
     }
-    entries.reverse();
-    Ok(entries)
+    while let Some(matching) = unchecked.pop() {
+        work.count(entries.iter().flatten().count(), 0)?;
+        for entry in &mut entries {
+            let overlapping = entry.take_if(|(_, rule)| rule.within(&matching).is_some());
+            unchecked.extend(overlapping.map(|(_, rule)| rule.matching));
+        }
+    }
+    Ok(entries.into_iter().map(|it| Some(it?.0)).collect())
 }
 
 fn rule_with_reflection(forward: &PortForward) -> Rule {
@@ -168,16 +171,7 @@ fn add_rules(site: &mut Site, forwards: &[PortForward]) -> Result<(), ImportErro
             &forward.rule.origin,
             "a firewall rule allows the forward's flows, also if they address the server directly",
         );
-        let own = forward.rule.matching.clone();
-        rules.push(Rule {
-            matching: Match {
-                source: own.source,
-                ingress: own.ingress,
-                source_port: own.source_port,
-                ..forward.translated_flows()
-            },
-            ..forward.rule.clone()
-        });
+        rules.push(forward.allowing_rule());
     }
     let rules = Combiner::default().continue_with(rules, Action::Allow, &site.outbound_rules)?;
     site.rules.splice(..0, rules);

@@ -61,7 +61,7 @@ fn target_of(site: &mut Site, route: &mut Route) -> Option<Statement> {
     route.interface = Some(interface.name.clone());
     if route.gateway.is_none() && interface.is_client(Domain::of(route.destination.addr())) {
         if route.destination.prefix_len() > 0 {
-            site.notes.changed(
+            site.notes.lose_reachability(
                 &route.origin,
                 "the default route of the provider replaces it",
             );

@@ -1,5 +1,7 @@
 //! Writes the firewall rules, and the conditions that NAT rules share with them.
 
+use std::rc::Rc;
+
 use crate::site::condition::{Condition, Term};
 use crate::site::rule::{Action, Match, Rule};
 use crate::site::{Domain, Site};
@@ -8,12 +10,29 @@ use crate::statement::{Statement, placeholder};
 const LAST_RULE_NUMBER: &str = "999999";
 
 pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
-    // The imported rules are for other hosts' flows, and would also match those of the nodes' Linux.
-    let first = firewall.add_block("rule", &["10"]);
-    first.describe("the connections of the nodes' Linux");
-    first.add_leaf("source", "router");
-    first.set("action", "allow");
-    for rule in &site.rules {
+    // The other rules are for other hosts' flows. Those without an ingress interface would also match the nodes' Linux.
+    let own = Match {
+        source: Condition::router(),
+        ..Match::default()
+    };
+    let own = Rule::new(
+        &Rc::default(),
+        "the connections of the nodes' Linux",
+        own,
+        Action::Allow,
+    );
+    let position = site
+        .rules
+        .iter()
+        .take_while(|it| it.matching.ingress.is_some())
+        .count();
+    let (before, after) = site.rules.split_at(position);
+    for rule in before
+        .iter()
+        .chain(&site.own_rules)
+        .chain([&own])
+        .chain(after)
+    {
         if rule.matching.is_empty() {
             site.notes.dropped(
                 &rule.origin,
@@ -28,37 +47,45 @@ pub(super) fn write_rules(site: &mut Site, firewall: &mut Statement) {
             );
             continue;
         }
-        let (action, choice) = match rule.action {
-            Action::Allow => (
-                "allow",
-                "false to skip this rule, or true to allow its flows",
-            ),
-            Action::Reject => (
-                "reject",
-                "true to reject these flows, or false to skip the rule,",
-            ),
-            Action::Drop | Action::Return => (
-                "drop",
-                "true to drop these flows, or false to skip the rule,",
-            ),
-        };
-        let number = (firewall.body.len() + 1) * 10;
-        let block = firewall.add_block("rule", &[&number.to_string()]);
-        write_rule(&with_explicit_families(rule), choice, block);
-        for (leaf, term) in &rule.exemptions {
-            let text = format!("!{}", term.text);
-            if block.first_args_at_path(leaf).all(|it| it != text) {
-                block.add_leaf(leaf, &text);
-            }
-        }
-        block.set("action", action);
-        if rule.is_logged {
-            block.set("log", "true");
-        }
+        write_firewall_rule(rule, firewall);
     }
     let last = firewall.add_block("rule", &[LAST_RULE_NUMBER]);
     last.describe("default deny");
     last.set("action", "drop");
+}
+
+/// Appends `rule` with the next number.
+fn write_firewall_rule(rule: &Rule, firewall: &mut Statement) {
+    let (action, choice) = match rule.action {
+        Action::Allow => (
+            "allow",
+            "false to skip this rule, or true to allow its flows",
+        ),
+        Action::Reject => (
+            "reject",
+            "true to reject these flows, or false to skip the rule,",
+        ),
+        Action::Drop | Action::Return => (
+            "drop",
+            "true to drop these flows, or false to skip the rule,",
+        ),
+    };
+    let number = (firewall.body.len() + 1) * 10;
+    let block = firewall.add_block("rule", &[&number.to_string()]);
+    write_rule(&with_explicit_families(rule), choice, block);
+    for (leaf, term) in &rule.exemptions {
+        let text = format!("!{}", term.text);
+        if block.first_args_at_path(leaf).all(|it| it != text) {
+            block.add_leaf(leaf, &text);
+        }
+    }
+    if let Some(schedule) = &rule.schedule {
+        block.set("schedule", schedule);
+    }
+    block.set("action", action);
+    if rule.is_logged {
+        block.set("log", "true");
+    }
 }
 
 /// Makes the negated addresses of an `allow` rule match the same families as in the source.
