@@ -45,7 +45,7 @@ def supply(configuration, source):
             address = next(it for it in hosts if it not in taken and not re.search(rf"{it}\b", source))
             taken.add(address)
             return str(address)
-        answers = {"Linux device": words[-1], "bogon": BOGONS, "WireGuard": "B" * 42 + "A=", "resolver": "198.19.53.53"}
+        answers = {"Linux device": words[-1], "WireGuard": "B" * 42 + "A=", "resolver": "198.19.53.53"}
         return next((it for key, it in answers.items() if key in match[1]), match[0])
 
     configuration = re.sub(r'.*"SUPPLY: delete this line.*\n', "", configuration)
@@ -104,6 +104,11 @@ def endpoint(address, port):
     return f"{address}:{port}" if address.version == 4 else f"[{address}]:{port}"
 
 
+def address_of(text):
+    """The address of an endpoint, which may have a port."""
+    return ip_address(re.sub(r"^\[(.*)\].*|^([\d.]+):\d+$", r"\1\2", text))
+
+
 def judge(firewall, flow, trace):
     """Names the outcome, or returns None if the trace differs from the source in a way that the manual does not list."""
     if outcome := agreement(firewall, flow, firewall.decide(flow), trace):
@@ -132,6 +137,9 @@ def agreement(firewall, flow, decision, trace):
         # The firewall verdicts agree. Tandem's routing then refuses to send the flow back out of its uplink.
         return "allow, then not relayed" if result.destination == flow.destination else None
     if trace["verdict"] != "forward" or trace["egress"] != firewall.names[result.egress]:
+        return None
+    sources = firewall.sources_after_nat(result) if result.egress != flow.ingress else None
+    if sources and address_of(trace.get("nat_source") or str(flow.source)) not in sources:
         return None
     if result.destination == flow.destination:
         return None if trace.get("nat_destination") else "forward"

@@ -53,6 +53,10 @@ class Firewall:
         routes = [it for it in self.routes if address in it[0]]
         return max(routes, key=lambda it: it[0].prefixlen)[1] if routes else None
 
+    def sources_after_nat(self, flow):
+        """The addresses with which a forwarded flow may leave, or None if the evaluator does not read source NAT."""
+        return None
+
     def decide(self, flow, reflects_one_to_one=False):
         """Returns allow, drop, reject or no-route, the deciding rule, and the flow after destination NAT.
 

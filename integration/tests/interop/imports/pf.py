@@ -1,15 +1,19 @@
 """Evaluates the config.xml of OPNsense or pfSense for one flow, rule by rule, as pf does."""
 
 import re
+from datetime import datetime
 from ipaddress import ip_address, ip_network
 from xml.etree import ElementTree
+from zoneinfo import ZoneInfo
 
 from firewall import Firewall, has_address, has_port
 
-BOGONS = "198.19.66.0/24"
+# The part of the bogon lists that the sampled addresses can reach.
+BOGONS = "192.0.2.0/24 198.18.0.0/15 198.51.100.0/24 203.0.113.0/24 2001:db8::/32"
+SHARED_SPACE = "100.64.0.0/10"
 PRIVATE = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"]
 # A rule with one of these may or may not match. The comparison assumes the answer that allows less.
-UNDECIDABLE = ["sched", "tagged", "os", "max-src-conn"]
+UNDECIDABLE = ["tagged", "os", "max-src-conn"]
 
 
 def value(node, *paths):
@@ -37,6 +41,7 @@ class Pf(Firewall):
             self.routes.append((ip_network(value(node, "network")), gateways.get(value(node, "gateway"))))
         new = sorted(root.findall("OPNsense/Firewall/Filter/rules/rule"), key=lambda it: int(value(it, "sequence")))
         self.rules = sorted(new + root.findall("filter/rule"), key=self.section)
+        self.forwards = sorted(root.findall("nat/rule"), key=lambda it: float(value(it, "sequence") or "inf"))
         for node in root.findall("OPNsense/wireguard/server/servers/server"):
             name = f"wg{value(node, 'instance')}"
             if name not in self.names.values():
@@ -86,6 +91,7 @@ class Pf(Firewall):
     def matches(self, rule, interface, flow):
         names = [it for name in value(rule, "interface").split(",") for it in self.groups.get(name, [name])]
         protocols = value(rule, "protocol").lower().replace("ipv6-", "").split("/")
+        received = value(rule, "received-on")
         return (
             not is_set(rule, "disabled")
             and value(rule, "enabled") != "0"
@@ -94,14 +100,28 @@ class Pf(Firewall):
             and {"", "any", flow.protocol} & set(protocols)
             and {"", "any", "echoreq"} & set(value(rule, "icmptype").split(","))
             and all(self.matches_end(rule, end, flow) for end in ("source", "destination"))
+            and (not received or (flow.ingress in received.split(",")) != is_set(rule, "received-on-not"))
+            and self.is_scheduled(value(rule, "sched"))
         )
+
+    def is_scheduled(self, name):
+        if not name:
+            return True
+        now = datetime.now(ZoneInfo(value(self.root, "system/timezone") or "UTC"))
+        for times in self.root.findall(f"schedules/schedule[name='{name}']/timerange"):
+            start, end = (it.zfill(5) for it in value(times, "hour").replace("23:59", "24:00").split("-"))
+            dates = zip(value(times, "month").split(","), value(times, "day").split(","))
+            is_today = str(now.isoweekday()) in value(times, "position") or (str(now.month), str(now.day)) in dates
+            if is_today and start <= now.strftime("%H:%M") < end:
+                return True
+        return False
 
     def target_of(self, rule):
         shift = int(value(rule, "local-port")) - int(value(rule, "destination/port").split("-")[0])
         return ip_address(self.expand(value(rule, "target"))[0]), shift
 
     def translate(self, flow, reflects_one_to_one):
-        for rule in sorted(self.root.findall("nat/rule"), key=lambda it: float(value(it, "sequence") or "inf")):
+        for rule in self.forwards:
             if self.matches(rule, flow.ingress, flow):
                 target, shift = self.target_of(rule)
                 return flow._replace(destination=target, destination_port=flow.destination_port + shift)
@@ -110,6 +130,25 @@ class Pf(Firewall):
             if applies and str(flow.destination) == value(rule, "external"):
                 return flow._replace(destination=ip_address(value(rule, "source/address")))
         return flow
+
+    def sources_after_nat(self, flow):
+        for rule in self.root.findall("nat/onetoone"):
+            if flow.egress == value(rule, "interface") and str(flow.source) == value(rule, "source/address"):
+                return [ip_address(value(rule, "external"))]
+        own = [it.ip for name, it in self.addresses if name == flow.egress]
+        mode = value(self.root, "nat/outbound/mode") or "automatic"
+        rules = self.root.findall("OPNsense/Firewall/Filter/snatrules/rule") + self.root.findall("nat/outbound/rule")
+        for rule in rules if mode in ("hybrid", "advanced") else []:
+            if self.matches(rule, flow.egress, flow):
+                target = self.expand(value(rule, "targetip", "target"))[0]
+                if is_set(rule, "nonat"):
+                    return [flow.source]
+                return own if target in ("", f"{flow.egress}ip") else [ip_address(target)]
+        uplinks = [name for prefix, name in self.routes if prefix == ip_network("0.0.0.0/0")]
+        if mode in ("automatic", "hybrid") and flow.source.version == 4 and flow.egress in uplinks:
+            # The manual lists that Tandem also translates what arrives from another uplink.
+            return [*own, flow.source] if flow.ingress in uplinks else own
+        return [flow.source]
 
     def last_match(self, direction, interface, flow, result):
         for rule in self.rules:
@@ -124,10 +163,23 @@ class Pf(Firewall):
                 break
         return result
 
+    def is_allowed_by(self, forward, flow):
+        """Whether the rule that OPNsense derives from a port forward matches the translated flow."""
+        if value(forward, "pass") != "rule" or flow.destination_port is None:
+            return False
+        target, shift = self.target_of(forward)
+        public = [it.ip for _, it in self.addresses] + [target]
+        flows = (flow._replace(destination=it, destination_port=flow.destination_port - shift) for it in public)
+        return flow.destination == target and any(self.matches(forward, flow.ingress, it) for it in flows)
+
     def filter(self, flow):
-        for flag, networks in [("blockpriv", PRIVATE), ("blockbogons", [BOGONS])]:
+        lists = {"blockpriv": [*PRIVATE], "blockbogons": BOGONS.split()}
+        lists["blockpriv" if self.format == "opnsense" else "blockbogons"].append(SHARED_SPACE)
+        for flag, networks in lists.items():
             is_listed = any(has_address(it, flow.source) for it in networks)
             if is_listed and is_set(self.root, f"interfaces/{flow.ingress}/{flag}"):
                 return "drop", flag
         result = self.last_match("in", flow.ingress, flow, ("drop", None))
+        if result[1] is None and any(self.is_allowed_by(it, flow) for it in self.forwards):
+            result = "allow", "forward"
         return self.last_match("out", flow.egress, flow, result) if result[0] == "allow" and flow.egress else result
