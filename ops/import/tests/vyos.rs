@@ -1,11 +1,33 @@
 //! Tests of the VyOS importer. The interop suite `imports` compares its rules with `trace`.
 
-use import::{ImportError, ImportResult, convert_vyos};
+mod routing;
+mod tunnels;
 
-use crate::{assert_contains, fill_placeholders};
+use import::{ImportError, ImportResult, NoteKind, convert_vyos};
+
+use crate::{assert_contains, fill_placeholders, note_subjects};
 
 pub(crate) const ZONES: &str = include_str!("../fuzz/seeds/vyos/zones");
 pub(crate) const INTERFACE_CHAINS: &str = include_str!("../fuzz/seeds/vyos/interface-chains");
+const PARTNERS: &str = include_str!("../fuzz/seeds/vyos/partners");
+
+/// Imports `base` and further commands. Each of `groups` is a path, and the settings below it separated by semicolons.
+fn import_with(base: &str, groups: &[(&str, &str)]) -> ImportResult {
+    let commands = groups.iter().flat_map(|(path, settings)| {
+        settings
+            .split(';')
+            .map(move |it| format!("set {path} {it}\n"))
+    });
+    convert_vyos(&[base.to_owned(), commands.collect()].concat()).unwrap()
+}
+
+/// As [`import_with`] for [`PARTNERS`], and asserts that the result is valid and has the `expected` words.
+fn assert_converts(groups: &[(&str, &str)], expected: &[&str]) -> ImportResult {
+    let import = import_with(PARTNERS, groups);
+    fill_placeholders(&import, &[]);
+    assert_contains(&import, expected);
+    import
+}
 
 pub(crate) fn zones_with(paths: &[&str]) -> ImportResult {
     convert_vyos(&format!("{ZONES}set {}", paths.join("\nset "))).unwrap()
@@ -34,7 +56,7 @@ fn commands_of_a_vrrp_pair_import_as_valid() {
 #[test]
 fn config_boot_of_version_1_3_keeps_its_tunnel_and_route_filter() {
     let import = convert_vyos(INTERFACE_CHAINS).unwrap();
-    fill_placeholders(&import, &["true", "true", "198.18.1.2", "198.18.1.3"]);
+    fill_placeholders(&import, &["198.18.1.2", "198.18.1.3"]);
     assert_contains(
         &import,
         &[
@@ -50,14 +72,13 @@ fn config_boot_of_version_1_3_keeps_its_tunnel_and_route_filter() {
 #[test]
 fn restrictions_that_tandem_lacks_need_a_decision() {
     for path in [
-        "firewall ipv4 name PUBLIC rule 1 time weekdays Mon",
+        "firewall ipv4 name PUBLIC rule 1 time monthdays 1",
         "firewall ipv4 name PUBLIC rule 1 source mac-address 02:00:00:00:00:01",
         "firewall ipv4 name PUBLIC rule 1 source group address-group UNDEFINED",
         "firewall ipv4 name PUBLIC rule 1 destination address 198.18.20.81",
         "firewall ipv4 name PUBLIC rule 1 destination address-mask 0.0.0.255",
         "firewall ipv4 name PUBLIC rule 3 action queue",
         "firewall ipv4 prerouting raw rule 1 action drop",
-        "firewall ipv4 output filter default-action drop",
         "firewall group port-group WEB port unknown-service",
         "firewall zone LAN from WAN firewall name UNDEFINED",
         "firewall global-options state-policy related action drop",
@@ -107,7 +128,7 @@ fn forward_without_a_destination_and_its_hairpin_rule_become_nat_rules() {
     ]
     .concat();
     let import = convert_vyos(&text).unwrap();
-    fill_placeholders(&import, &["true", "true", "198.18.1.2", "198.18.1.3"]);
+    fill_placeholders(&import, &["198.18.1.2", "198.18.1.3"]);
     assert_contains(
         &import,
         &[
@@ -219,4 +240,161 @@ fn loopback_address_stays_an_address_of_the_router() {
     let import = zones_with(&["interfaces dummy dum0 address 198.18.99.1/32"]);
     fill_placeholders(&import, &[]);
     assert_contains(&import, &["address 198.18.99.1 prefix-length 32"]);
+}
+
+#[test]
+fn home_router_with_a_login_throttle_needs_only_node_addresses() {
+    let import = import_with(
+        "delete system login user old\n",
+        &[
+            (
+                "interfaces ethernet",
+                "eth0 address dhcp; eth1 address 198.18.1.1/24",
+            ),
+            ("service", "ssh port 22"),
+            ("firewall ipv4 input filter", "default-action drop"),
+            (
+                "firewall ipv4 input filter rule 1",
+                "action jump; jump-target OLD; action drop; state invalid",
+            ),
+            (
+                "firewall ipv4 input filter rule 2",
+                "action drop; recent count 3; recent time minute",
+            ),
+            (
+                "firewall ipv4 input filter rule 3",
+                "action accept; protocol tcp; destination port 22; limit rate 9/minute",
+            ),
+        ],
+    );
+    fill_placeholders(&import, &["198.18.1.2", "198.18.1.3"]);
+    assert_contains(&import, &["protocol tcp destination-port 22 action allow"]);
+    assert_eq!(
+        note_subjects(&import, NoteKind::Security),
+        [
+            "firewall ipv4 input filter rule 2",
+            "firewall ipv4 input filter rule 3"
+        ]
+    );
+    assert_eq!(
+        note_subjects(&import, NoteKind::Reachability),
+        ["service ssh"]
+    );
+}
+
+#[test]
+fn time_conditions_become_schedules() {
+    assert_converts(
+        &[(
+            "firewall ipv4 name IN rule 3 time",
+            "startdate 2027-03-01; starttime 08:00:00; stoptime 23:59:59",
+        )],
+        &[
+            "time-zone Europe/Berlin period \"mon,tue,wed,thu,fri 00:00-06:00\" period \"mon,tue,wed,thu,fri 22:00-24:00\"",
+            "protocol udp schedule time-1 action reject",
+            "starts 2027-03-01T08:00:00 period \"mon-sun 00:00-24:00\"",
+        ],
+    );
+}
+
+#[test]
+fn output_chain_and_local_zone_filter_the_routers_own_flows() {
+    assert_converts(
+        &[
+            (
+                "firewall ipv4 output filter rule 1",
+                "action reject; protocol tcp; destination port 25",
+            ),
+            ("firewall zone LOCAL", "local-zone"),
+        ],
+        &[
+            "source router source !::/0 protocol tcp destination-port 25 action reject",
+            "egress-interface eth0 egress-interface partner source router source !::/0 action allow",
+            "egress-interface eth2 egress-interface partner source router source !::/0 action drop",
+        ],
+    );
+}
+
+#[test]
+fn undefined_group_becomes_a_set_to_fill() {
+    let import = zones_with(&["firewall ipv4 name PUBLIC rule 1 source group address-group LATER"]);
+    fill_placeholders(&import, &["198.19.7.0/24"]);
+    assert_contains(&import, &["address-set LATER", "source LATER"]);
+}
+
+#[test]
+fn network_services_keep_their_settings() {
+    assert_converts(
+        &[
+            (
+                "service broadcast-relay id 1",
+                "port 1900; interface eth1; interface eth2",
+            ),
+            (
+                "service dns forwarding",
+                "listen-address 198.18.1.1; allow-from 198.18.0.0/16; name-server 198.19.53.53; dnssec validate",
+            ),
+            (
+                "service dns forwarding authoritative-domain lan.example records",
+                "a nas address 198.18.1.9",
+            ),
+            (
+                "service dns dynamic name home",
+                "address interface eth0; protocol dyndns2; host-name home.example.net; username me; password swordfish",
+            ),
+            (
+                "qos",
+                "interface eth0 egress UP; policy cake UP bandwidth 20Mbit",
+            ),
+        ],
+        &[
+            "broadcast-relay relay-1 port 1900 interface eth1 interface eth2",
+            "rebind-protection false dnssec true",
+            "record nas.lan.example address 198.18.1.9",
+            "url https://members.dyndns.org user me",
+            "upload-rate 20mbit",
+            "time server time.example.net",
+            "link-local-address fe80::1 dns-forwarder true ntp-server true",
+            "source !198.18.1.0/25 destination router destination-port 123 action drop",
+        ],
+    );
+}
+
+#[test]
+fn translated_prefixes_become_one_to_one_nat() {
+    assert_converts(
+        &[
+            (
+                "nat static rule 1",
+                "inbound-interface eth0; destination address 203.0.113.9; translation address 198.18.2.9",
+            ),
+            (
+                "nat66 source rule 1",
+                "outbound-interface name eth0; source prefix 2001:db8:11::/64; translation address 2001:db8:77::/64",
+            ),
+            (
+                "nat66 destination rule 1",
+                "inbound-interface name eth0; destination address 2001:db8:77::/64; translation address 2001:db8:11::/64",
+            ),
+        ],
+        &[
+            "bidirectional-nat 198.18.2.9/32 remote-ip 203.0.113.9/32",
+            "bidirectional-nat 2001:db8:11::/64 remote-ip 2001:db8:77::/64",
+        ],
+    );
+}
+
+#[test]
+fn lost_network_settings_have_the_rank_of_reachability() {
+    for path in [
+        "protocols rip",
+        "vpn l2tp",
+        "service dhcpv6-server x",
+        "protocols static table",
+        "system conntrack modules",
+    ] {
+        let import = zones_with(&[&format!("{path} name swordfish")]);
+        assert_eq!(note_subjects(&import, NoteKind::Reachability), [path]);
+        assert!(!format!("{import:?}").contains("swordfish"));
+    }
 }

@@ -2,13 +2,15 @@
 
 import re
 import shlex
+from datetime import datetime
 from fnmatch import fnmatch
 from ipaddress import ip_address, ip_network
+from zoneinfo import ZoneInfo
 
 from firewall import Firewall, has_address, has_port
 
 # A rule with one of these may or may not match. The comparison assumes the answer that allows less.
-UNDECIDABLE = {"limit", "recent", "time", "tcp", "ipsec", "connection-status"}
+UNDECIDABLE = {"tcp", "connection-status"}
 
 
 def parse(text):
@@ -68,6 +70,13 @@ class Vyos(Firewall):
                 gateway, interface = value(route, "next-hop"), value(route, "interface", "next-hop-interface")
                 egress = self.route(ip_address(gateway)) if gateway else interface
                 self.routes.append((ip_network(prefix), egress or None))
+        # Netfilter sees the packets of policy-based IPsec on the interface that carries them.
+        self.carriers = {}
+        for name, peer in at(self.root, "vpn ipsec site-to-site peer").items():
+            if "tunnel" in peer and "vti" not in peer:
+                self.names[name] = name
+                self.carriers[name] = value(peer, "dhcp-interface") or self.route(ip_address(value(peer, "local-address")))
+                self.routes += [(ip_network(it), name) for tunnel in peer["tunnel"].values() for it in at(tunnel, "remote prefix")]
 
     def add_interface(self, kind, name, node):
         self.nodes[name] = node
@@ -104,9 +113,20 @@ class Vyos(Firewall):
         )
 
     def matches_interface(self, condition, name):
+        name = self.carriers.get(name, name)
         if "group" in condition:
             return self.in_group("interface-group", value(condition, "group"), lambda it: fnmatch(name, it))
         return holds(value(condition, "name", ""), lambda it: it == "any" or fnmatch(name, it))
+
+    def is_now(self, time):
+        now = datetime.now(ZoneInfo(value(self.root, "system time-zone") or "UTC"))
+        start, stop, clock = value(time, "starttime") or "00:00:00", value(time, "stoptime") or "24:00:00", f"{now:%T}"
+        in_hours = start <= clock < stop if start < stop else not stop <= clock < start
+        return in_hours and holds(value(time, "weekdays"), lambda it: it[:3].title() == f"{now:%a}")
+
+    def matches_ipsec(self, condition, flow):
+        interface = flow.egress if condition.endswith("-out") else flow.ingress
+        return (interface in self.carriers or (interface or "").startswith("vti")) == ("ipsec" in condition)
 
     def matches(self, rule, flow):
         is_ipv4 = flow.source.version == 4
@@ -116,6 +136,10 @@ class Vyos(Firewall):
         icmp = value(at(rule, "icmp", "icmpv6"), "type", "type-name")
         return (
             (not states or "new" in states)
+            # One flow stays below every limit.
+            and "recent" not in rule
+            and self.is_now(at(rule, "time"))
+            and all(self.matches_ipsec(it, flow) for it in at(rule, "ipsec"))
             and holds(wanted, lambda it: it in ("all", protocol))
             and holds(icmp, lambda it: flow.protocol == "icmp" and it in ("echo-request", "8" if is_ipv4 else "128"))
             and self.matches_interface(at(rule, "inbound-interface"), flow.ingress)
@@ -130,6 +154,15 @@ class Vyos(Firewall):
                 port = int(value(rule, "translation port") or 0) or flow.destination_port
                 return flow._replace(destination=ip_address(value(rule, "translation address")), destination_port=port)
         return flow
+
+    def sources_after_nat(self, flow):
+        rules = rules_of(at(self.root, "nat source" if flow.source.version == 4 else "nat66 source"))
+        rule = next((it for it in rules if self.matches(it, flow)), None)
+        if rule is None or "exclude" in rule:
+            return {flow.source}
+        if (address := value(rule, "translation address")) != "masquerade":
+            return None if "/" in address else {ip_address(address)}
+        return {it.ip for interface, it in self.addresses if interface == flow.egress}
 
     def walk(self, chain, flow, default):
         for rule in rules_of(chain):
@@ -151,25 +184,26 @@ class Vyos(Firewall):
     def verdicts(self, flow):
         """Yields the verdict of each hook that the flow passes."""
         keyword = "name" if flow.source.version == 4 else "ipv6-name"
-        clients = at(self.root, "service dns forwarding allow-from")
-        is_query = not flow.egress and flow.destination_port == 53
-        if is_query and clients and not any(has_address(it, flow.source) for it in clients):
-            yield "drop", id(clients)
+        for port, path in ((53, "service dns forwarding allow-from"), (123, "service ntp allow-client address")):
+            clients, is_query = at(self.root, path), not flow.egress and flow.destination_port == port
+            if is_query and clients and not any(has_address(it, flow.source) for it in clients):
+                yield "drop", id(clients)
         hook = "forward" if flow.egress else "input"
         yield self.walk(at(self.root, f"firewall ipv{flow.source.version} {hook} filter"), flow, "accept")
         attached = [(flow.ingress, "in"), (flow.egress, "out")] if flow.egress else [(flow.ingress, "local")]
         for interface, direction in attached:
-            if name := value(self.nodes[interface], f"firewall {direction} {keyword}"):
+            if name := value(self.nodes[self.carriers.get(interface, interface)], f"firewall {direction} {keyword}"):
                 yield self.call(name, flow)
         zones = at(self.root, "firewall zone", "zone-policy zone")
-        zone_of = {it: name for name, zone in zones.items() for it in at(zone, "interface") or [None]}
+        zone_of = {it: name for name, zone in zones.items() for it in at(zone, "interface", "member interface") or [None]}
+        zone_of |= {tunnel: zone_of[it] for tunnel, it in self.carriers.items() if it in zone_of}
         if flow.egress not in zone_of:
             return
         zone, origin = zones[zone_of[flow.egress]], zone_of.get(flow.ingress)
         if origin == zone_of[flow.egress]:
             name = value(zone, f"intra-zone-filtering firewall {keyword}")
             yield self.call(name, flow) if name else (value(zone, "intra-zone-filtering action"), origin)
-        elif name := value(zone, f"from {origin} firewall {keyword}"):
+        elif name := value(zone, f"from {origin} firewall {keyword}", f"default-firewall {keyword}"):
             yield self.call(name, flow)
         else:
             yield value(zone, "default-action") or "drop", id(zone)

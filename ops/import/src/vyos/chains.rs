@@ -12,6 +12,8 @@ use crate::source::Node;
 /// The limit of nftables.
 const MAX_JUMP_DEPTH: usize = 16;
 
+const RATE_IS_UNLIMITED: &str = "its limit on new connections is not carried over; a rule with rate-limit can set one per second";
+
 /// The connection state for which chains are evaluated.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(super) enum State {
@@ -109,6 +111,23 @@ impl<'a> Reader<'a> {
         rules.collect()
     }
 
+    fn read_limit_and_time(&mut self, node: &Node, rule: &mut Rule) {
+        if matches!(node.text("action"), "accept" | "return")
+            && let Some(limit) = node.get("limit")
+        {
+            limit.mark_read();
+            self.site
+                .notes
+                .lose_protection(&node.origin, RATE_IS_UNLIMITED);
+        }
+        if let Some(time) = node.get("time") {
+            rule.schedule = self.add_schedule(time);
+            if rule.schedule.is_none() {
+                rule.omit_setting("time");
+            }
+        }
+    }
+
     fn read_chain_rule(
         &mut self,
         node: &'a Node,
@@ -121,7 +140,16 @@ impl<'a> Reader<'a> {
                 .drop_node(node, "the rule allows and denies nothing");
             return None;
         }
+        // `recent` matches only the connections above its limit.
+        if matches!(node.text("action"), "drop" | "reject") && node.has("recent") {
+            node.mark_read();
+            self.site
+                .notes
+                .lose_protection(&node.origin, RATE_IS_UNLIMITED);
+            return None;
+        }
         let mut rule = self.read_conditions(node, family);
+        self.read_limit_and_time(node, &mut rule);
         // The finished list gets the family. Without one, a rule can be seen to decide all flows of its chain.
         rule.matching.family = None;
         let description = format!(
@@ -132,6 +160,8 @@ impl<'a> Reader<'a> {
         );
         description.trim_end().clone_into(&mut rule.description);
         let jump_target = set_action(&mut rule, node.text("action"), node.value("jump-target"));
+        // In a script, a later action replaces an earlier one.
+        node.ignore("action|jump-target");
         let mut states = node.all("state new|established|related|invalid");
         states.retain(|it| it.has("enable") || !it.has("disable"));
         let matches = |state: &str| states.is_empty() || states.iter().any(|it| it.word() == state);

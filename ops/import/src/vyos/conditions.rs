@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::{Reader, entry};
 use crate::site::Domain;
 use crate::site::condition::Condition;
-use crate::site::rule::{Action, Interfaces, Match, Rule};
+use crate::site::rule::{Action, Interfaces, Match, Rule, common_interfaces};
 use crate::site::sets::{Member, SetDefinition, SetKind};
 use crate::source::Node;
 
@@ -136,6 +136,12 @@ impl Reader<'_> {
         node.ignore("log-options");
         rule.matching.ingress = self.interface_condition(node, "inbound-interface", &mut rule);
         rule.matching.egress = self.interface_condition(node, "outbound-interface", &mut rule);
+        for condition in node.all("ipsec match-ipsec|match-none|match-ipsec-in|match-none-in|match-ipsec-out|match-none-out") {
+            let wants_ipsec = condition.word().contains("ipsec");
+            let names = self.site.interface_names(|it| (it.has_setting("ipsec") || it.has_setting("ikev2-server")) == wants_ipsec);
+            let end = if condition.word().ends_with("-out") { &mut rule.matching.egress } else { &mut rule.matching.ingress };
+            *end = common_interfaces(end.as_ref(), Some(&names));
+        }
         let (protocol, is_negated) = split_negation(node.value("protocol").unwrap_or("all"));
         // For netfilter, `icmp` does not include ICMPv6.
         let protocol = if family == Domain::Ipv6 && matches!(protocol, "icmp" | "1") {
@@ -169,11 +175,18 @@ impl Reader<'_> {
         else {
             return Some(Condition::default());
         };
-        Condition::any_of([self
-            .site
-            .sets
-            .term(kind, &format!("{prefix}{keyword} {name}"))?])
-        .negated_if(is_negated)
+        let key = format!("{prefix}{keyword} {name}");
+        if self.site.sets.term(kind, &key).is_none() {
+            let members = vec![Member::Unknown(format!("the undefined group {name}"))];
+            let set = SetDefinition {
+                origin: Rc::clone(&end.origin),
+                name: name.to_owned(),
+                description: String::new(),
+                members,
+            };
+            self.site.sets.define(kind, &key, set);
+        }
+        Condition::any_of([self.site.sets.term(kind, &key)?]).negated_if(is_negated)
     }
 
     fn addresses(&mut self, end: &Node, family: Domain) -> Option<Condition> {

@@ -7,7 +7,7 @@ use super::chains::{Flattener, State};
 use crate::report::ImportError;
 use crate::site::Domain;
 use crate::site::condition::Condition;
-use crate::site::rule::{Action, Interfaces, Match, Rule};
+use crate::site::rule::{Action, Combiner, Interfaces, Match, Rule};
 use crate::source::Node;
 
 /// The global options that restrict nothing which Tandem would allow.
@@ -58,11 +58,7 @@ impl Reader<'_> {
                 }
                 continue;
             }
-            if let Some(rule) = output.iter().find(|it| it.is_enabled && it.action.denies()) {
-                self.site
-                    .notes
-                    .require_decision(&rule.origin, "no rule applies to the router's own traffic");
-            }
+            self.add_output_rules(output)?;
             if !accepts_replies {
                 self.check_replies(
                     &forward,
@@ -85,6 +81,32 @@ impl Reader<'_> {
             .iter()
             .flat_map(|it| it.1.all("firewall"));
         self.site.notes.drop_unread_restrictions(attached.collect());
+        Ok(())
+    }
+
+    /// Adds the rules for the router's own flows, up to the last denial.
+    fn add_output_rules(&mut self, mut rules: Vec<Rule>) -> Result<(), ImportError> {
+        while rules.pop_if(|it| !it.action.denies()).is_some() {}
+        let mut work = Combiner::default();
+        for mut rule in rules {
+            // The router's services send from internal addresses.
+            if !rule.matching.source.is_any() {
+                rule.omit_setting("source");
+            }
+            rule.matching.source = Condition::router();
+            work.count(self.site.own_rules.len(), 0)?;
+            if rule.description.is_empty() {
+                "VyOS accepts by default".clone_into(&mut rule.description);
+            }
+            if self
+                .site
+                .own_rules
+                .iter()
+                .all(|it| !it.decides_all(&rule.matching))
+            {
+                self.site.own_rules.push(rule);
+            }
+        }
         Ok(())
     }
 
@@ -195,8 +217,11 @@ impl Reader<'_> {
         chains: &mut Flattener<'_>,
     ) -> Result<Vec<Rule>, ImportError> {
         let mut all = Rule::allow_all();
-        if hook == Hook::Input {
-            all.matching = Match::to_router();
+        match hook {
+            Hook::Input => all.matching = Match::to_router(),
+            // What the router sends to itself has no egress interface, and stays allowed.
+            Hook::Output => all.matching.egress = Some(self.site.interface_names(|_| true)),
+            Hook::Forward => {}
         }
         all.matching.family = Some(family);
         let mut rules = vec![all];
@@ -308,14 +333,19 @@ impl Reader<'_> {
                     rules.extend(chains.attached_chain(&scope, name)?);
                 }
             }
-            if hook != Hook::Output
-                || zones.iter().any(|it| {
-                    it.has("local-zone")
-                        && zone.get(&format!("from {} {path}", it.word())).is_none()
-                })
-            {
-                rules.push(zone_default(zone, egress));
+            let rest = zone_default(zone, egress);
+            if let Some(name) = zone.value(&format!("default-firewall {}", chain_keyword(family))) {
+                let scope = Rule::new(&zone.origin, "", rest.matching, Action::Allow);
+                rules.extend(chains.attached_chain(&scope, name)?);
+            } else if hook != Hook::Output {
+                rules.push(rest);
             }
+        }
+        if hook == Hook::Output {
+            let Some(local) = zones.iter().find(|it| it.has("local-zone")) else {
+                return Ok(vec![Rule::allow_all()]);
+            };
+            rules.push(zone_default(local, None));
         }
         let egress = (hook == Hook::Forward && !rules.is_empty()).then_some(unzoned);
         rules.push(Rule {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::Reader;
+use super::{Reader, entry};
 use crate::report::ImportError;
 use crate::site::interface::{Interface, secret};
 use crate::site::{Domain, Route, parse_prefix};
@@ -30,18 +30,22 @@ impl<'a> Reader<'a> {
         for node in self.enabled(self.root.all("interfaces pppoe *")) {
             self.add_ethernet(node, node.word(), node.text("source-interface"))?;
         }
+        for group in self.enabled(self.root.all("high-availability vrrp group *")) {
+            self.read_vrrp_group(group);
+        }
         self.read_tunnels()?;
         for (id, node) in self.interface_nodes.clone() {
             self.read_delegation(&id, node);
         }
-        for group in self.enabled(self.root.all("high-availability vrrp group *")) {
-            self.read_vrrp_group(group);
-        }
+        self.site
+            .interfaces
+            .iter_mut()
+            .for_each(keep_link_local_address);
         self.site.remove_unaddressed_interfaces();
         self.remove_addresses_below_pppoe();
-        let openvpn = self.enabled(self.root.all("interfaces openvpn|macsec|sstpc *"));
+        let tunnels = self.enabled(self.root.all("interfaces macsec|sstpc *"));
         self.site.notes.drop_restrictions(
-            openvpn,
+            tunnels,
             "this tunnel is left out, and its traffic may leave unencrypted",
         );
         for node in self.root.all("interfaces loopback|dummy *") {
@@ -53,34 +57,37 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Whether a default route leaves by `interface`.
+    pub(super) fn leads_outside(&self, interface: &Interface) -> bool {
+        let gateways = self
+            .root
+            .parse_all("protocols static route|route6 0.0.0.0/0|::/0 next-hop");
+        interface.is_uplink() || gateways.into_iter().any(|it| interface.is_on_link(it))
+    }
+
     /// A loopback address of Tandem serves only BGP, so any other becomes a further address of an inner interface.
     fn add_loopback_address(&mut self, node: &Node, address: IpNet) {
         let (ip, family) = (address.addr(), Domain::of(address.addr()));
         if self.site.interfaces.iter().any(|it| it.has_address(ip)) {
             return;
         }
-        let gateways: Vec<IpAddr> = self
-            .root
-            .parse_all("protocols static route|route6 0.0.0.0/0|::/0 next-hop");
-        let is_inner = |it: &&mut Interface| {
-            it.device.is_some()
-                && it.has_family(family)
-                && !it.is_uplink()
-                && !gateways.iter().any(|gateway| it.is_on_link(*gateway))
+        let is_inner = |it: &Interface| {
+            it.device.is_some() && it.has_family(family) && !self.leads_outside(it)
         };
         if !self.root.has("protocols bgp")
-            && let Some(inner) = self.site.interfaces.iter_mut().find(is_inner)
+            && let Some(position) = self.site.interfaces.iter().position(is_inner)
+            && let Some(inner) = self.site.interfaces.get_mut(position)
         {
             inner.addresses.push(ip.into());
             let message = format!(
                 "{ip} is now an address of {}; only ping reaches it from other interfaces",
                 inner.name
             );
-            return self.site.notes.changed(&node.origin, &message);
+            return self.site.notes.lose_reachability(&node.origin, &message);
         }
         self.site
             .notes
-            .changed(&node.origin, "its addresses serve only BGP");
+            .lose_reachability(&node.origin, "its addresses serve only BGP");
         let loopback = self
             .site
             .routing()
@@ -107,8 +114,8 @@ impl<'a> Reader<'a> {
                     .into_iter()
                     .map(|it| Route::blackhole(&node.origin, it)),
             );
-            self.site.notes.drop_node(
-                node,
+            self.drop_reachability(
+                [node],
                 "Tandem has no interface of this kind; its subnets are blackhole routes",
             );
         }
@@ -125,7 +132,7 @@ impl<'a> Reader<'a> {
         for interface in site.interfaces.extract_if(.., |it| {
             !it.has_setting("pppoe") && lines.contains(&it.device)
         }) {
-            site.notes.dropped(
+            site.notes.lose_reachability(
                 &interface.origin,
                 "an interface that carries PPPoE cannot have other addresses",
             );
@@ -183,7 +190,12 @@ impl<'a> Reader<'a> {
         mut interface: Interface,
     ) -> Result<(), ImportError> {
         interface.settings.describe(node.text("description"));
-        interface.addresses = node.parse_all("address");
+        interface
+            .addresses
+            .extend(node.parse_all::<IpNet>("address"));
+        node.ignore("hw-id|offload|ring-buffer");
+        node.ignore("ip|ipv6 source-validation");
+        self.read_shaping(&mut interface);
         node.copy(&mut interface.settings, &[("mtu", "mtu")]);
         let old = self.root.list(&format!(
             "firewall options interface {} adjust-mss|adjust-mss6",
@@ -215,6 +227,30 @@ impl<'a> Reader<'a> {
         self.site.add_interface(interface)
     }
 
+    /// Reads the rate of the egress policy. Its classes are not converted.
+    fn read_shaping(&self, interface: &mut Interface) {
+        let attached =
+            entry(self.root, "qos interface", &interface.id).filter(|_| interface.device.is_some());
+        let policy = attached.and_then(|it| {
+            entry(
+                self.root,
+                "qos policy shaper|cake|rate-control",
+                it.text("egress"),
+            )
+        });
+        let is_rate = |it: &&str| {
+            ["kbit", "mbit", "gbit"]
+                .iter()
+                .any(|unit| it.to_lowercase().ends_with(unit))
+        };
+        if let Some(rate) = policy.and_then(|it| it.value("bandwidth")).filter(is_rate) {
+            interface
+                .settings
+                .add_block("shaping", &[])
+                .set("upload-rate", &rate.to_lowercase());
+        }
+    }
+
     fn read_delegation(&mut self, id: &str, node: &Node) {
         let Some(uplink) = self.site.interface(id).map(|it| it.name.clone()) else {
             return;
@@ -235,10 +271,7 @@ impl<'a> Reader<'a> {
                             &lan.parse("sla-id").unwrap_or(position).to_string(),
                         );
                 }
-                None => self
-                    .site
-                    .notes
-                    .drop_node(lan, "this interface is not imported"),
+                None => self.drop_reachability([lan], "this interface is not imported"),
             }
         }
     }
@@ -250,9 +283,7 @@ impl<'a> Reader<'a> {
             let Some((interface, address)) =
                 self.site.interface_mut(id).zip(parse_prefix(node.word()))
             else {
-                self.site
-                    .notes
-                    .drop_node(node, "it is not an address of an imported interface");
+                self.drop_reachability([node], "it is not an address of an imported interface");
                 continue;
             };
             interface.virtual_addresses.push(address);
@@ -276,6 +307,19 @@ impl<'a> Reader<'a> {
             node.mark_read();
             self.site.notes.note_unauthenticated_vrrp(&node.origin);
         }
+    }
+}
+
+/// Keeps a link-local address such as `fe80::1`, which hosts may have as their gateway. A virtual one comes first.
+fn keep_link_local_address(interface: &mut Interface) {
+    let is_link_local = |it: &IpNet| matches!(it.addr(), IpAddr::V6(ip) if ip.segments().starts_with(&[0xfe80, 0, 0, 0]));
+    let address = interface.all_addresses().find(is_link_local);
+    if let Some(address) =
+        address.filter(|_| interface.device.is_some() && !interface.is_client(Domain::Ipv6))
+    {
+        interface
+            .settings
+            .set("link-local-address", &address.addr().to_string());
     }
 }
 

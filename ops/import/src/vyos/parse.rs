@@ -50,6 +50,8 @@ impl<'a> Parser<'a> {
                     match command.as_str() {
                         "set" => path,
                         other if SESSION_COMMANDS.contains(&other) => &[],
+                        // Logins are not imported.
+                        "delete" if path.iter().take(2).eq(["system", "login"]) => &[],
                         _ => {
                             return Err(error(
                                 line,

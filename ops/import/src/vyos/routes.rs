@@ -20,13 +20,16 @@ impl Reader<'_> {
                 );
                 continue;
             };
+            let first = self.site.routes.len();
+            node.ignore("description");
             let blackhole = |it: &Node| Route {
                 distance: it.parse("distance").unwrap_or(1),
                 ..Route::blackhole(&it.origin, destination)
             };
+            let discarding = self.enabled(node.all("blackhole|reject"));
             self.site
                 .routes
-                .extend(node.all("blackhole|reject").into_iter().map(blackhole));
+                .extend(discarding.into_iter().map(blackhole));
             for hop in
                 self.enabled(node.all("next-hop|interface|next-hop-interface|dhcp-interface *"))
             {
@@ -40,7 +43,7 @@ impl Reader<'_> {
                     .and_then(|it| self.site.interface(it))
                     .map(|it| it.name.clone());
                 if id.is_some() && interface.is_none() {
-                    self.site.notes.changed(
+                    self.site.notes.lose_reachability(
                         &hop.origin,
                         "its interface is not imported, so it is a blackhole route",
                     );
@@ -53,7 +56,49 @@ impl Reader<'_> {
                     });
                 }
             }
+            self.join_tunnel_routes(first);
         }
+    }
+
+    /// Joins the routes from position `first` on, which have one destination, if they lead into tunnels at one distance.
+    /// Default routes share the load as service-routes.
+    fn join_tunnel_routes(&mut self, first: usize) {
+        let mut routes = self.site.routes.split_off(first);
+        routes.sort_by_key(|it| it.distance);
+        for equal in routes
+            .chunk_by_mut(|a, b| a.distance == b.distance)
+            .filter(|it| it.len() > 1)
+        {
+            let tunnel_of = |route: &Route| {
+                let mut tunnels = self
+                    .site
+                    .interfaces
+                    .iter()
+                    .filter(|it| it.device.is_none() && route.destination.prefix_len() > 0);
+                let tunnel = tunnels.find(|it| {
+                    route
+                        .interface
+                        .as_ref()
+                        .map_or(route.gateway.is_some_and(|ip| it.is_on_link(ip)), |name| {
+                            *name == it.name
+                        })
+                });
+                tunnel.map(|it| it.name.clone())
+            };
+            let Some(tunnels) = equal.iter().map(tunnel_of).collect::<Option<Vec<_>>>() else {
+                continue;
+            };
+            for (route, tunnel) in equal.iter_mut().zip(&tunnels) {
+                let keys = [route.destination.to_string(), route.distance.to_string()];
+                self.site
+                    .routing()
+                    .add_block("static-route", &keys.each_ref().map(String::as_str))
+                    .add_block("next-hop-interface", &["a", tunnel]);
+                (route.gateway, route.interface) = (None, tunnels.first().cloned());
+            }
+        }
+        routes.dedup_by_key(|it| (it.distance, it.gateway, it.interface.clone()));
+        self.site.routes.extend(routes);
     }
 
     pub(super) fn read_load_balancing(&mut self) {

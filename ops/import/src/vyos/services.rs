@@ -1,4 +1,4 @@
-//! Reads DHCP, DNS, router advertisements and the mDNS repeater.
+//! Reads DHCP, DNS, NTP, router advertisements and the relays.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -19,7 +19,7 @@ impl Reader<'_> {
     pub(super) fn read_services(&mut self) {
         for service in self.enabled(self.root.all("service dhcp-server")) {
             for network in self.enabled(service.all("shared-network-name *")) {
-                network.ignore("authoritative");
+                network.ignore("authoritative|description");
                 for subnet in self.enabled(network.all("subnet *")) {
                     let raw = [service, network, subnet]
                         .map(|it| it.all(RAW_DHCP_OPTIONS))
@@ -56,14 +56,156 @@ impl Reader<'_> {
                 "all mDNS messages are relayed",
             );
         }
-        for access in self.root.all("service ssh|https") {
-            self.site.notes.drop_node(
-                access,
-                "management access stays closed until you add a host-service",
-            );
-        }
+        self.drop_reachability(
+            self.root.all("service ssh|https|snmp"),
+            "management access stays closed until you add a host-service",
+        );
         self.read_router_advertisements();
         self.read_dns();
+        self.read_dynamic_dns();
+        self.read_ntp();
+        self.read_broadcast_relays();
+    }
+
+    fn read_broadcast_relays(&mut self) {
+        for service in self.enabled(self.root.all("service broadcast-relay")) {
+            for node in self.enabled(service.all("id *")) {
+                let mut relay =
+                    Statement::block("broadcast-relay", &[&format!("relay-{}", node.word())]);
+                relay.describe(node.text("description"));
+                node.copy(&mut relay, &[("port", "port")]);
+                for listed in node.all("interface *") {
+                    match self
+                        .site
+                        .interface(listed.word())
+                        .filter(|it| it.device.is_some() && !self.leads_outside(it))
+                    {
+                        Some(interface) => relay.add_leaf("interface", &interface.name),
+                        None => self.drop_reachability(
+                            [listed],
+                            "broadcasts are relayed only between inner Ethernet networks",
+                        ),
+                    }
+                }
+                if relay.find_all("interface").len() > 1 {
+                    self.site.router.body.push(relay);
+                }
+            }
+        }
+    }
+
+    fn read_ntp(&mut self) {
+        for node in self.root.all("service|system ntp") {
+            for server in node.all("server *") {
+                server.ignore("pool|prefer|dynamic");
+                if server.has("nts") {
+                    self.site.notes.lose_protection(
+                        &server.origin,
+                        "the time from this server is not authenticated",
+                    );
+                }
+                if !server.has("noselect") {
+                    self.site
+                        .router
+                        .get_or_add_block("system", &[])
+                        .get_or_add_block("time", &[])
+                        .add_leaf("server", server.word());
+                }
+            }
+            let clients = node.parse_all::<IpNet>("allow-client|allow-clients address");
+            let (addresses, ids) = (
+                node.parse_all::<IpAddr>("listen-address"),
+                node.list("interface"),
+            );
+            let serving = self.site.interface_names(|it| {
+                let listens = addresses.is_empty()
+                    || addresses
+                        .iter()
+                        .any(|ip| ip.is_unspecified() || it.has_address(*ip));
+                let has_clients = it.all_addresses().any(|own| {
+                    clients
+                        .iter()
+                        .any(|net| net.contains(&own.addr()) || own.contains(net))
+                });
+                listens
+                    && has_clients
+                    && (ids.is_empty() || ids.contains(&it.id.as_str()))
+                    && it.device.is_some()
+                    && !self.leads_outside(it)
+            });
+            for interface in self
+                .site
+                .interfaces
+                .iter_mut()
+                .filter(|it| serving.contains(&it.name))
+            {
+                interface.settings.set("ntp-server", "true");
+            }
+            if !clients.is_empty() {
+                self.site.notes.lose_reachability(&node.origin, "the router serves the time only on the inner Ethernet networks that have such clients");
+            }
+            if !serving.is_empty() {
+                self.refuse_other_clients(node, clients, "123", "NTP clients outside allow-client");
+            }
+        }
+    }
+
+    /// Drops the requests to a port of the router that do not come from `clients`.
+    fn refuse_other_clients(
+        &mut self,
+        service: &Node,
+        clients: Vec<IpNet>,
+        port: &str,
+        description: &str,
+    ) {
+        if Domain::FAMILIES
+            .iter()
+            .any(|it| !clients.contains(&it.default_route()))
+        {
+            let refused = Match {
+                source: Condition::none_of(clients.into_iter().map(Term::prefix)),
+                destination_port: Condition::any_of(Term::port(port)),
+                ..Match::to_router()
+            };
+            self.site.rules.push(Rule::new(
+                &service.origin,
+                description,
+                refused,
+                Action::Drop,
+            ));
+        }
+    }
+
+    fn read_dynamic_dns(&mut self) {
+        for node in self.root.all("service dns dynamic name *") {
+            let uplink = self
+                .site
+                .interface(node.text("address interface"))
+                .map(|it| it.name.clone());
+            let Some(uplink) = uplink.filter(|_| node.text("protocol") == "dyndns2") else {
+                self.drop_reachability([node], "the name is not updated; only dyndns2 for the address of an interface is converted");
+                continue;
+            };
+            let server = node
+                .value("server")
+                .unwrap_or("members.dyndns.org")
+                .trim_start_matches("https://");
+            for name in node.list("host-name") {
+                let block = self
+                    .site
+                    .router
+                    .get_or_add_block("system", &[])
+                    .add_block("dynamic-dns", &[name]);
+                block.set("uplink", &uplink);
+                block.set(
+                    "ipv6",
+                    &matches!(node.text("ip-version"), "ipv6" | "both").to_string(),
+                );
+                let account = block.add_block("dyndns2", &[]);
+                account.set("url", &format!("https://{server}"));
+                node.copy(account, &[("username", "user"), ("password", "password")]);
+            }
+        }
     }
 
     fn read_dhcp_subnet(&mut self, network: &Node, node: &Node) {
@@ -71,7 +213,7 @@ impl Reader<'_> {
             return;
         };
         let mut server = DhcpServer::new(node, subnet.addr());
-        node.ignore("subnet-id");
+        node.ignore("subnet-id|description");
         node.copy(&mut server.settings, &[("lease", "max-lease-time")]);
         read_dhcp_options(network, &mut server.settings);
         read_dhcp_options(node, &mut server.settings);
@@ -141,6 +283,14 @@ impl Reader<'_> {
             {
                 leaf.args = vec![u32::MAX.to_string()];
             }
+            for (keyword, leaf) in [
+                ("managed-flag", "managed"),
+                ("other-config-flag", "other-config"),
+            ] {
+                if node.has(keyword) {
+                    options.set(leaf, "true");
+                }
+            }
             node.copy_lists(
                 options,
                 &[
@@ -179,25 +329,27 @@ impl Reader<'_> {
                 }
             }
             if !is_served {
-                self.site.notes.dropped(&listening.origin, "the forwarder answers at the address of the clients' interface; set 'dns-forwarder' there");
+                self.site.notes.lose_reachability(&listening.origin, "the forwarder answers at the address of the clients' interface; set 'dns-forwarder' there");
             }
         }
-        let refused = Match {
-            source: Condition::none_of(
-                node.parse_all::<IpNet>("allow-from")
-                    .into_iter()
-                    .map(Term::prefix),
-            ),
-            destination_port: Condition::any_of(Term::port("53")),
-            ..Match::to_router()
-        };
-        self.site.rules.push(Rule::new(
-            &node.origin,
+        self.refuse_other_clients(
+            node,
+            node.parse_all("allow-from"),
+            "53",
             "DNS clients outside allow-from",
-            refused,
-            Action::Drop,
-        ));
+        );
+        node.ignore("cache-size|negative-ttl|timeout|dhcp");
+        node.ignore("domain * addnta|recursion-desired");
+        let zones = self.enabled(node.all("authoritative-domain *"));
         let dns = self.site.dns();
+        // VyOS passes private addresses in public answers.
+        dns.set("rebind-protection", "false");
+        if node.text("dnssec") == "validate" {
+            dns.set("dnssec", "true");
+        }
+        for zone in zones {
+            read_zone(zone, dns);
+        }
         for domain in node.all("domain *") {
             domain.copy_lists(
                 dns.add_block("domain", &[domain.word()]),
@@ -206,11 +358,36 @@ impl Reader<'_> {
         }
         if !node.has("ignore-hosts-file") {
             for host in self.root.all("system static-host-mapping host-name *") {
-                host.copy_lists(
-                    dns.add_block("record", &[host.word()]),
-                    &[("inet", "address")],
-                );
+                for name in [host.word()].into_iter().chain(host.list("alias")) {
+                    host.copy_lists(dns.add_block("record", &[name]), &[("inet", "address")]);
+                }
             }
+        }
+    }
+}
+
+fn read_zone(zone: &Node, dns: &mut Statement) {
+    dns.add_block("domain", &[zone.word()]).set("local", "true");
+    for (kind, path, leaf) in [
+        ("a|aaaa", "address", "address"),
+        ("cname", "target", "alias-of"),
+        ("txt|spf", "value", "text"),
+    ] {
+        for record in zone.all(&format!("records {kind} *")) {
+            let name = if record.word() == "@" {
+                zone.word().to_owned()
+            } else {
+                format!("{}.{}", record.word(), zone.word())
+            };
+            for value in record
+                .all(&format!("{path} *"))
+                .into_iter()
+                .filter(|_| !record.has("disable"))
+            {
+                dns.add_block("record", &[&name])
+                    .add_leaf(leaf, value.word());
+            }
+            record.ignore("ttl");
         }
     }
 }
@@ -222,6 +399,9 @@ fn read_dhcp_options(node: &Node, target: &mut Statement) {
         ("default-router", "router"),
         ("name-server|dns-server", "domain-server"),
         ("ntp-server", "ntp-server"),
+        ("smtp-server", "smtp-server"),
+        ("pop-server", "pop-server"),
+        ("interface-mtu", "interface-mtu"),
         ("domain-name", "domain-name"),
         ("bootfile-server", "next-server"),
         ("bootfile-name", "boot-file"),
@@ -230,5 +410,11 @@ fn read_dhcp_options(node: &Node, target: &mut Statement) {
             target.take(leaf);
             node.copy_lists(target, &[(path, leaf)]);
         }
+    }
+    for route in node.all("static-route *") {
+        route.copy(
+            target.add_block("static-route", &[route.word()]),
+            &[("next-hop", "gateway")],
+        );
     }
 }
