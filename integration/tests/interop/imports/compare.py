@@ -34,7 +34,8 @@ def tandem(*arguments):
 
 def supply(configuration, source):
     """Replaces each placeholder as a careful user would."""
-    taken = set()
+    pools = re.findall(r"address-pool (\S+)\s+end-address (\S+)", configuration)
+    taken = {ip_address(it) for first, last in pools for it in range(int(ip_address(first)), int(ip_address(last)) + 1)}
 
     def answer(match):
         words = match[1].split()

@@ -120,9 +120,16 @@ class Pf(Firewall):
         shift = int(value(rule, "local-port")) - int(value(rule, "destination/port").split("-")[0])
         return ip_address(self.expand(value(rule, "target"))[0]), shift
 
+    def is_reflected(self, forward):
+        if (mode := value(forward, "natreflection")) not in ("", "default"):
+            return mode != "disable"
+        if setting := value(self.root, "OPNsense/Firewall/Filter/settings/nat/reflection_dnat"):
+            return setting == "1"
+        return self.root.find("system") is not None and not is_set(self.root, "system/disablenatreflection")
+
     def translate(self, flow, reflects_one_to_one):
         for rule in self.forwards:
-            if self.matches(rule, flow.ingress, flow):
+            if self.matches(rule, value(rule, "interface") if self.is_reflected(rule) else flow.ingress, flow):
                 target, shift = self.target_of(rule)
                 return flow._replace(destination=target, destination_port=flow.destination_port + shift)
         for rule in self.root.findall("nat/onetoone"):
