@@ -157,11 +157,3 @@ pub(crate) fn secret(text: &str, what: &str) -> String {
         text.to_owned()
     }
 }
-
-pub(crate) const UNSUPPORTED_IPSEC: &str = "this tunnel is left out, because it is not route-based IKEv2, and its traffic may leave unencrypted";
-
-pub(crate) fn request_certificates(ipsec: &mut Statement) {
-    for leaf in ["certificate", "private-key", "ca-certificate"] {
-        ipsec.set(leaf, &placeholder(&format!("the {leaf} of this tunnel")));
-    }
-}
