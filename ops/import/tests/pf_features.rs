@@ -115,7 +115,7 @@ fn mobile_phase_1_becomes_a_server_for_the_eap_users() {
     let by_certificate = vpns_with("eap-mschapv2", "eap-tls");
     assert_complete(
         &by_certificate,
-        &["ca-certificate MAMwAQE= revocation-list MAMwAQQ= public-address"],
+        &["ca-certificate MAMwAQE= revocation-list MAUGA1UdIw== public-address"],
     );
 }
 
@@ -124,7 +124,7 @@ fn openvpn_keeps_its_credentials_networks_and_overrides() {
     assert_complete(
         &convert_pfsense(VPNS).unwrap(),
         &[
-            "ca-certificate MAMwAQI= ca-certificate MAMwAQE= revocation-list MAMwAQQ= admit-unlisted-users true",
+            "ca-certificate MAMwAQI= ca-certificate MAMwAQE= revocation-list MAUGA1UdIw== admit-unlisted-users true",
             "client-dns-server 198.18.1.53 client-route 198.18.1.0/24",
             "transport tcp listen-port 1195 digest sha512 cipher aes-256-gcm cipher aes-256-cbc",
             "radius secret swordfish port 1812 server 198.18.1.18",
