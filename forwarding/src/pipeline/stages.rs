@@ -14,7 +14,7 @@
 
 use session::SegmentKind;
 use session::table::SessionMatch;
-use types::{DropReason, FlowKey, Protocol};
+use types::{DropReason, FlowKey};
 use wire::packet::{Frame, IcmpError, parse};
 use wire::{IpPacket, Payload};
 
@@ -132,13 +132,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Handles a frame from an outer link. Only UDP and ESP pass: the namespace's ICMP errors can quote plaintext.
+    /// Handles a frame from an outer link. Only the tunnel's protocols pass: the namespace's ICMP errors can quote
+    /// plaintext.
     fn handle_outer_link_frame(
         &mut self,
         link: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if !matches!(packet.ip.protocol, Protocol::UDP | Protocol::ESP) {
+        let mut ports = link.plan.outer_link_of.iter().flat_map(|it| it.ports());
+        if !ports.any(|it| it.0 == packet.ip.protocol) {
             return Ok(Outcome::Consumed);
         }
         if !self.env.role_on(link).is_forwarding() {

@@ -110,7 +110,7 @@ impl StrongSwan {
         let settings = format!(
             "charon {{
                 load = aesni random nonce x509 constraints pubkey pkcs1 pkcs8 pem openssl xcbc hmac kdf gcm \
-                    kernel-libipsec kernel-netlink socket-default vici
+                    eap-identity eap-mschapv2 kernel-libipsec kernel-netlink socket-default vici
                 routing_table_prio = 40000
                 filelog {{\n stderr {{\n time_format = %T\n time_add_ms = yes\n }}\n }}
                 plugins {{
@@ -154,10 +154,12 @@ impl StrongSwan {
 
     /// Replaces the connection and its credentials. Existing SAs remain.
     pub fn load(&self, connection: &Connection) -> Result<()> {
-        std::fs::write(
-            self.directory.join("swanctl.conf"),
-            connection.swanctl_conf()?,
-        )?;
+        self.load_text(&connection.swanctl_conf()?)
+    }
+
+    /// Like [`Self::load`], with the text of a swanctl.conf.
+    pub fn load_text(&self, text: &str) -> Result<()> {
+        std::fs::write(self.directory.join("swanctl.conf"), text)?;
         self.swanctl(&["--load-all", "--noprompt"]).map(drop)
     }
 

@@ -5,6 +5,7 @@ mod clocks;
 mod daemons;
 mod dns;
 mod dns_changes;
+mod dns_protection;
 mod hosts;
 mod options;
 mod own_traffic;
@@ -75,6 +76,9 @@ pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
     case!(local_names_and_domain_servers_need_no_upstream_resolver),
     case!(one_host_cannot_use_up_the_dns_forwarder),
+    case!(dns_protection::block_lists_and_rebinding_protection_survive_a_failover),
+    case!(dns_protection::answers_by_tls_are_validated_except_for_the_time_server),
+    case!(dns_changes::a_block_list_of_a_million_names_loads_without_a_lost_query).mark_as_slow(),
     case!(commits_of_records_domains_and_resolvers_lose_no_query),
     case!(leased_resolver_that_is_internal_or_silent_loses_no_query),
     case!(dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports),

@@ -26,6 +26,7 @@ mod providers;
 mod session_records;
 mod shaping;
 mod site;
+mod site_settings;
 mod sites;
 mod svr_encryption;
 mod svr_key_pairs;
@@ -75,6 +76,8 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("snmpd", "snmpd"),
     ("snmpwalk", "snmp"),
     ("openssl", "openssl"),
+    ("openvpn", "openvpn"),
+    ("freeradius", "freeradius"),
     ("sshd", "openssh-server"),
     ("wg-quick", "wireguard-tools"),
     ("wireguard-go", "wireguard-go"),
@@ -91,6 +94,8 @@ const SUITES: &[Suite] = &[
     ("protocols", protocols::CASES),
     ("tunnels", tunnels::uplinks::CASES),
     ("tunnels", tunnels::ipsec::CASES),
+    ("tunnels", tunnels::ikev2::CASES),
+    ("tunnels", tunnels::openvpn::CASES),
     ("tunnels", tunnels::routing::CASES),
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
@@ -123,6 +128,7 @@ const SUITES: &[Suite] = &[
     ("unanswered_uplinks", gateway::unanswered_uplinks::CASES),
     ("multicast", gateway::multicast::CASES),
     ("mdns", gateway::mdns::CASES),
+    ("site_settings", site_settings::CASES),
     ("nat", gateway::nat::CASES),
     ("sip", gateway::sip::CASES),
     ("session_records", session_records::CASES),

@@ -27,7 +27,7 @@ mod timeline;
 mod topology;
 mod tunnel_peers;
 mod upgrade;
-mod web_server;
+pub(crate) mod web_server;
 
 use std::time::Duration;
 

@@ -7,6 +7,8 @@
 mod mutation;
 #[path = "../fuzz/src/openvpn.rs"]
 mod openvpn;
+#[path = "../fuzz/src/radius.rs"]
+mod radius;
 #[path = "../fuzz/src/vici.rs"]
 mod vici;
 #[path = "../fuzz/src/wg_dump.rs"]
@@ -25,4 +27,9 @@ fn vici_fuzz_target_passes_on_mutated_seeds() {
 #[test]
 fn openvpn_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("openvpn", 10_000, openvpn::run);
+}
+
+#[test]
+fn radius_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("radius", 10_000, radius::run);
 }

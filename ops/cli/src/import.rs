@@ -40,7 +40,7 @@ enum ImportFormat {
     Opnsense,
     /// The config.xml of pfSense.
     Pfsense,
-    /// The config.boot of VyOS 1.3 or 1.4, or the output of 'show configuration commands'.
+    /// The config.boot of VyOS 1.3 to 1.5, or the output of 'show configuration commands'.
     Vyos,
     /// The output of 'show config running' on a Session Smart Router.
     Ssr,

@@ -193,6 +193,7 @@ const SECRET_KEYWORDS: &[&str] = &[
     "totp-secret",
     "bind-password",
     "client-secret",
+    "tls-key",
 ];
 
 struct SecretValue {

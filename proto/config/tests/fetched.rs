@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use config::fetched::copy::{self, AddressRange, AddressSetFileError, FetchInfo};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES, MAX_LIST_ENTRIES};
+use config::fetched::names::{NameListError, domain_key, parse_names};
 use config::schema::firewall::ADDRESS_SET_URL;
 use ipnet::IpNet;
 use proptest::prelude::*;
@@ -183,4 +184,27 @@ proptest! {
         prop_assert_eq!(decode([head, tail]), Ok(ranges.clone()));
         prop_assert_eq!(decode([tail, head]).is_ok(), head.is_empty() || tail.is_empty());
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(18), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_domain_has_the_same_key_in_each_form_of_list(
+        lines in prop::collection::vec(("[a-zA-Z]{1,9}\\.[a-z]{2,5}", 0..5_usize, "( # [ -~]{0,30})?(\r\n|\n|\r)"), 1..20),
+    ) {
+        let forms = [("", ""), ("0.0.0.0 ", ""), ("::1\t", ""), ("*.", ""), ("||", "^")];
+        let text: Vec<_> = lines.iter().map(|(name, form, end)| [forms[*form].0, name, forms[*form].1, end].concat()).collect();
+        let keys = lines.iter().map(|it| domain_key(&it.0.to_ascii_lowercase())).collect();
+        prop_assert_eq!(parse_names(&text.concat()), Ok((keys, 0)));
+    }
+}
+
+#[test]
+fn an_error_page_is_no_list_of_domains() {
+    assert_eq!(parse_names("\n<html>"), Err(NameListError::Markup));
+    assert_eq!(
+        parse_names("# list\nToo many requests"),
+        Err(NameListError::Invalid(2))
+    );
 }

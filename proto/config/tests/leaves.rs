@@ -228,7 +228,7 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Member(_) | Kind::Condition(_) => {
             owned(&["192.0.2.99", "99", "!lan", "echo-request"])
         }
-        Kind::Certificate | Kind::RevocationList => owned(&["MAQwADAA"]),
+        Kind::Certificate | Kind::RevocationList => owned(&["MAQwADAA", "MAUGA1UdIw=="]),
         Kind::StaticKey => vec!["ab".repeat(256)],
         Kind::TrustAnchor => vec![format!("example,1,13,2,{}", "ab".repeat(32))],
         Kind::TimeZone => owned(&["Asia/Tokyo"]),

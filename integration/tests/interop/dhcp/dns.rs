@@ -36,7 +36,7 @@ pub(super) fn add_lan_host(pair: &Pair) -> Result<Host> {
 }
 
 /// Waits until the forwarder answers `query` with the response code `status` and no record.
-fn wait_for_empty_answer(host: &Host, query: &str, status: &str) -> Result<()> {
+pub(super) fn wait_for_empty_answer(host: &Host, query: &str, status: &str) -> Result<()> {
     let line = format!("dig -r +time=1 +tries=1 @{LAN_GATEWAY} {query}");
     wait::until_true(&line, || {
         let output = run_on_host(host, &line)?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use integration::{Pair, packages};
+use integration::{Pair, packages, wait};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -19,6 +19,7 @@ use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{STATIC_UPLINK_CONFIG, dnsmasq_pid};
 use super::{base_config_with_lines, prepare_pair};
 use crate::gateway::run_on_host;
+use crate::site::web_server::WebServer;
 
 /// The address of every name at the provider's resolvers.
 const ANSWER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 80);
@@ -178,5 +179,36 @@ router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 192
         client.run(|| resolve_over_udp(&query(number, "www")))??;
         client.run(|| resolve_over_tcp(&query(number + 10, "www")))??;
     }
+    Ok(())
+}
+
+pub(super) fn a_block_list_of_a_million_names_loads_without_a_lost_query(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = prepare_pair(sandbox, &forwarder_config("server 203.0.113.10"), "")?;
+    let names: String = (0..1_000_000)
+        .map(|it| format!("0.0.0.0 host{it}.ads.example\n"))
+        .collect::<Vec<_>>()
+        .concat();
+    let _list = WebServer::start(&pair.network.server, 8_000, move |_| names.clone())?;
+    let (_resolver, active) = (start_forking_resolver(&pair)?, pair.start_and_wait()?);
+    let client = &pair.network.client;
+    wait_for_dns_answer(client, LAN_GATEWAY, "www.example", &ANSWER.to_string())?;
+    pair.commit_settings(
+        active,
+        &["router pair dns block-list ads url http://203.0.113.10:8000/hosts"],
+    )?;
+    let (started, mut numbers) = (wait::monotonic_now(), 0..u16::MAX);
+    let line = format!("dig -r +tries=1 +time=10 @{LAN_GATEWAY} host999999.ads.example");
+    while !run_on_host(client, &line)?.contains("NXDOMAIN") {
+        for _ in 0..20 {
+            let number = numbers.next().context("the list has not loaded")?;
+            client.run(|| resolve_over_udp(&query(number, "www")))??;
+        }
+    }
+    println!(
+        "the list was in effect after {:?}",
+        wait::monotonic_now().saturating_sub(started)
+    );
     Ok(())
 }

@@ -137,7 +137,7 @@ def agreement(firewall, flow, decision, trace):
     if reason == "relay-denied" and flow.ingress == result.egress and flow.ingress in uplinks:
         # The firewall verdicts agree. Tandem's routing then refuses to send the flow back out of its uplink.
         return "allow, then not relayed" if result.destination == flow.destination else None
-    if trace["verdict"] != "forward" or trace["egress"] != firewall.names[result.egress]:
+    if trace["verdict"] != "forward" or trace["egress"] not in firewall.egress_names(result):
         return None
     sources = firewall.sources_after_nat(result) if result.egress != flow.ingress else None
     if sources and address_of(trace.get("nat_source") or str(flow.source)) not in sources:

@@ -53,6 +53,10 @@ class Firewall:
         routes = [it for it in self.routes if address in it[0]]
         return max(routes, key=lambda it: it[0].prefixlen)[1] if routes else None
 
+    def egress_names(self, flow):
+        """Tandem's names of the interfaces by which a forwarded flow may leave."""
+        return {self.names[flow.egress]}
+
     def sources_after_nat(self, flow):
         """The addresses with which a forwarded flow may leave, or None if the evaluator does not read source NAT."""
         return None

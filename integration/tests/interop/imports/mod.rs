@@ -22,10 +22,10 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 const PF_FIXTURES: [&str; 2] = ["opnsense/broadband", "pfsense/office"];
-const VYOS_FIXTURES: [&str; 2] = ["vyos/interface-chains", "vyos/zones"];
+const VYOS_FIXTURES: [&str; 3] = ["vyos/interface-chains", "vyos/partners", "vyos/zones"];
 
 fn all_fixtures_agree_on_50_flows(sandbox: &Sandbox) -> Result<()> {
-    compare(sandbox, 50, &[PF_FIXTURES, VYOS_FIXTURES].concat())
+    compare(sandbox, 50, &[&PF_FIXTURES[..], &VYOS_FIXTURES].concat())
 }
 
 fn pf_fixtures_agree_on_1000_flows(sandbox: &Sandbox) -> Result<()> {

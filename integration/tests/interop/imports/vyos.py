@@ -155,6 +155,12 @@ class Vyos(Firewall):
                 return flow._replace(destination=ip_address(value(rule, "translation address")), destination_port=port)
         return flow
 
+    def egress_names(self, flow):
+        prefix = max((it for it, _ in self.routes if flow.destination in it), key=lambda it: it.prefixlen)
+        hops = at(self.root, f"protocols static route {prefix} interface", f"protocols static route6 {prefix} interface")
+        equal = [name for name, hop in hops.items() if flow.egress in hops and hop == hops[flow.egress]]
+        return {self.names[it] for it in [flow.egress, *equal]}
+
     def sources_after_nat(self, flow):
         rules = rules_of(at(self.root, "nat source" if flow.source.version == 4 else "nat66 source"))
         rule = next((it for it in rules if self.matches(it, flow)), None)

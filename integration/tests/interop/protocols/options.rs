@@ -21,6 +21,10 @@ I policy in statement 10 match-community blackhole
 I policy in statement 10 permission deny
 I policy in statement 20 match-as-path _(64509|64511)$
 I policy in statement 20 permission deny
+I policy in statement 30 set weight 7
+I policy in statement 30 set remove-as 64508
+I policy in statement 30 match 0.0.0.0/0 from 8
+I policy in statement 30 match 0.0.0.0/0 up-to 32
 I policy in statement 30 permission allow
 I policy lan statement 10 match 192.0.2.0/24 up-to 24
 I policy lan statement 10 set community 64500:1
@@ -32,6 +36,8 @@ B neighbor 198.18.0.2 multihop-ttl 2
 B neighbor 198.18.0.2 transport local-address routing-interface lo
 B neighbor 198.18.0.2 timers hold-time 33
 B neighbor 198.18.0.2 next-hop-self true
+B neighbor 198.18.0.2 weight 5
+B neighbor 198.18.0.2 remove-private-as true
 B neighbor 198.18.0.2 inbound-policy in
 B neighbor 198.18.0.2 maximum-prefixes 2
 B neighbor 198.18.0.2 maximum-prefixes-restart 60

@@ -13,7 +13,7 @@ pub(crate) struct WebServer(TcpListener);
 
 impl WebServer {
     /// Starts a server whose `respond` maps the target of a request to the body of its response.
-    pub(super) fn start(
+    pub(crate) fn start(
         host: &Host,
         port: u16,
         respond: impl Fn(&str) -> String + Clone + Send + 'static,

@@ -5,6 +5,7 @@ mod credentials;
 mod failover;
 mod negotiation;
 mod operation;
+mod pairs;
 
 use lab::harness::{Case, case};
 
@@ -36,6 +37,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(ipsec_authenticates_with_certificates).mark_as_slow(),
     case!(ipsec_survives_a_node_failure_and_a_switchover),
     case!(ipsec_deletes_the_peers_sas_when_it_moves_or_is_disabled),
+    case!(pairs::ipsec_reopens_each_subnet_pair_and_reports_a_refused_one),
+    case!(pairs::ipsec_shares_a_static_route_between_two_tunnels),
     case!(ipsec_reports_refusals_as_initiator),
     case!(ipsec_keeps_keys_and_identities_as_text),
     case!(ipsec_tunnels_are_isolated_from_each_other_and_the_node),

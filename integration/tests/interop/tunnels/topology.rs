@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::{array_field, string_field};
-use integration::sockets::{Connection, listen_tcp};
+use integration::sockets::{Connection, bind_udp, connect_udp, expect_no_datagram, listen_tcp};
 use integration::{Pair, wait};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::site::{Fault, HostSpec};
-use lab::topology::pair_witness::ip_prefix;
+use lab::topology::pair_witness::{CLIENT, ip_prefix};
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
 use runtime::Clock;
 use serde_json::Value;
@@ -124,6 +124,36 @@ impl Site {
     pub(super) fn commit(&self, settings: &str) -> Result<()> {
         self.pair
             .commit_settings(self.pair.active, &settings.lines().collect::<Vec<_>>())
+    }
+
+    /// Runs `tandem tunnel add-user` with `arguments`. Returns the profile, followed by the notes.
+    pub(super) fn add_user(&self, arguments: &str) -> Result<String> {
+        let words: Vec<_> = ["tunnel", "add-user"]
+            .into_iter()
+            .chain(arguments.split(' '))
+            .collect();
+        let output = self.pair.run_cli(self.pair.active, &words)?;
+        output.expect_success("Save the profile")?;
+        Ok(output.text)
+    }
+
+    /// Waits until `user` is connected, and returns its first address.
+    pub(super) fn address_of_user(&self, user: &str) -> Result<IpAddr> {
+        let peer = self.wait_for_peer(user, "up")?;
+        Ok(peer["addresses"][0]
+            .as_str()
+            .context("no address")?
+            .parse()?)
+    }
+
+    /// Waits until no datagram of `from` reaches the LAN's client.
+    pub(super) fn wait_until_cut_off(&self, from: &Host) -> Result<()> {
+        wait::until_true("the connection to end", || {
+            let listener = bind_udp(self.client(), CLIENT.into())?;
+            let _may_have_no_route =
+                connect_udp(from, listener.local_addr()?).map(|it| it.send(b"hello"));
+            expect_no_datagram(&listener, Duration::from_millis(500)).map(|()| true)
+        })
     }
 
     /// Waits until the standby could take over with all sessions.

@@ -166,16 +166,15 @@ const SERVER_SETTINGS: &str = "charon {
 ";
 
 fn radius_settings(tunnel: &Tunnel, radius: &Radius) -> String {
+    let (secret, name) = (quoted(&radius.secret.0), quoted(tunnel.name.as_str()));
     let servers = (0..).zip(&radius.servers).map(|(position, _)| {
         let (port, preference) = (FIRST_RELAY_PORT + position, 100 - 20 * position);
-        format!("s{position} {{\naddress = 127.0.0.1\nauth_port = {port}\npreference = {preference}\n}}\n")
+        // The last retransmission ends with `LOGIN_TIMEOUT`.
+        format!(
+            "s{position} {{\naddress = 127.0.0.1\nauth_port = {port}\npreference = {preference}\nsecret = {secret}\n\
+             nas_identifier = {name}\nsockets = 40\nretransmit_timeout = 15\nretransmit_base = 1\nretransmit_tries = 3\n}}\n"
+        )
     });
-    // The last retransmission ends with `LOGIN_TIMEOUT`.
-    format!(
-        "charon {{\nplugins {{\neap-radius {{\nsecret = {}\nnas_identifier = {}\nsockets = 40\n\
-         retransmit_timeout = 15\nretransmit_base = 1\nretransmit_tries = 3\nservers {{\n{}}}\n}}\n}}\n}}\n",
-        quoted(&radius.secret.0),
-        quoted(tunnel.name.as_str()),
-        servers.collect::<Vec<_>>().concat(),
-    )
+    let servers = servers.collect::<Vec<_>>().concat();
+    format!("charon {{\nplugins {{\neap-radius {{\nservers {{\n{servers}}}\n}}\n}}\n}}\n")
 }

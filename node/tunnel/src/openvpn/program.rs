@@ -18,9 +18,23 @@ pub(super) const SOCKET_PATH: &str = "/run/openvpn.sock";
 const SETTINGS_PATH: &str = "/run/openvpn.conf";
 const LOGIN_PATH: &str = "/run/openvpn.login";
 
+/// Parts of the messages that follow from the options here.
+const IGNORED_MESSAGES: [&str; 4] = [
+    "--cipher is not set",
+    "--keepalive option is missing",
+    "[PUSH-OPTIONS]",
+    "DCO version",
+];
+
 pub(super) const POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(10),
-    log_filter: |line| Some(line),
+    log_filter: |line| {
+        Some(if IGNORED_MESSAGES.iter().any(|it| line.contains(it)) {
+            ""
+        } else {
+            line
+        })
+    },
     is_warning: |message| message.contains("Options error") || message.contains("fatal error"),
     log_failure: |failure, delay| tracing::warn!("{failure}; restarting it in {delay:?}"),
 };

@@ -5,7 +5,7 @@ use super::{PARTNERS, assert_converts, import_with};
 /// Validation checks only the outer form of certificates and keys.
 const PKI: (&str, &str) = (
     "pki",
-    "ca CA certificate MAIwAA==; ca CA crl MAMwAQA=; certificate VPN certificate MAIwAQ==; certificate VPN private key MAMCAQA=",
+    "ca CA certificate MAIwAA==; ca CA crl MAUGA1UdIw==; certificate VPN certificate MAIwAQ==; certificate VPN private key MAMCAQA=",
 );
 
 #[test]
@@ -75,7 +75,7 @@ fn remote_access_keeps_its_users_and_their_networks() {
         ),
         (
             "client-mode x509",
-            "admit-unlisted-users true ca-certificate MAIwAA== revocation-list MAMwAQA=",
+            "admit-unlisted-users true ca-certificate MAIwAA== revocation-list MAUGA1UdIw==",
         ),
     ] {
         assert_converts(
@@ -121,7 +121,7 @@ fn openvpn_server_and_client_keep_their_credentials() {
         &groups,
         &[
             "admit-unlisted-users false client-route 198.18.60.0/24 client-route 198.18.1.0/24",
-            "revocation-list MAMwAQA= digest sha1 cipher aes-256-gcm",
+            "revocation-list MAUGA1UdIw== digest sha1 cipher aes-256-gcm",
             "user shop address 198.18.60.9 remote-network 198.19.8.0/24 exit user old enabled false",
             "remote-address vpn.example.net user-name me password swordfish ca-certificate MAIwAg==",
         ],

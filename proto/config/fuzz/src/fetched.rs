@@ -3,12 +3,19 @@
 use config::fetched::copy::{self, FetchInfo};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::ListParser;
+use config::fetched::names::parse_names;
 
 /// Runs the address-set parsers on one fuzz input.
 ///
 /// # Panics
 /// If a parser violates one of its invariants.
 pub fn run(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    assert_eq!(
+        parse_names(&text).ok(),
+        parse_names(&text.replace('\n', "\r\n")).ok()
+    );
+
     let parse = |piece_len: usize| {
         let mut entries = Vec::new();
         let mut parser = ListParser::new(|first, last| entries.push((first, last)));

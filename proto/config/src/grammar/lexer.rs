@@ -8,9 +8,16 @@ use crate::problem::{Position, Problem};
 /// The maximum token length in characters, except for certificates and their keys. The name of an entry is repeated
 /// in the paths and messages of everything below it, so a name of unlimited length could make the output unbounded.
 const MAX_TOKEN_CHARS: usize = 255;
-/// The maximum length of a certificate or its key.
-const MAX_PEM_CHARS: usize = 16_384;
-const PEM_KEYWORDS: [&str; 3] = ["certificate", "ca-certificate", "private-key"];
+/// The maximum length of a certificate, key or revocation list.
+const MAX_PEM_CHARS: usize = 90_000;
+const PEM_KEYWORDS: [&str; 6] = [
+    "certificate",
+    "ca-certificate",
+    "issuer",
+    "private-key",
+    "revocation-list",
+    "tls-key",
+];
 
 /// A token of the input, with its position. Only quoted tokens are copied.
 #[derive(Clone, Debug)]

@@ -33,6 +33,7 @@ mod peer_keys;
 mod peer_route;
 mod protocols;
 mod route;
+mod schedule;
 mod shaping;
 mod snmp;
 mod support;

@@ -112,7 +112,13 @@ pub(super) fn wireguard_user_is_confined_to_the_named_networks(sandbox: &Sandbox
     let wider =
         format!("router pair tunnel vpn wireguard peer guest allowed-network {CLIENT_V6}/128");
     pair.commit_settings(site.pair.active, &[&wider])?;
-    check_transfer(&guest.host, site.client(), CLIENT_V6.into())
+    check_transfer(&guest.host, site.client(), CLIENT_V6.into())?;
+
+    let soon = run_on_host(site.client(), "date --utc --date=+3sec +%FT%TZ")?;
+    site.commit(&format!(
+        "router pair tunnel vpn wireguard peer guest expires {soon}"
+    ))?;
+    site.wait_until_cut_off(&guest.host)
 }
 
 fn check_node_is_unreachable(vpn: &Vpn, user: &Host) -> Result<()> {

@@ -17,10 +17,13 @@ use crate::schema::tunnel::{
     ALLOWED_NETWORK, ALLOWED_UPLINK, CERTIFICATE, CERTIFICATE_KEY, EXPIRES, PUBLIC_ADDRESS,
     TUNNEL_ADDRESS, WIREGUARD_PEER_ENABLED,
 };
+use crate::valid::Der;
 use crate::validate::address::check_host_address;
 use crate::validate::references::check_interface_names;
 use crate::validate::view::Router;
 
+/// The encoded OID of the authority key identifier (RFC 5280 §5.2.1).
+const AUTHORITY_KEY_OID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
 const MAX_RADIUS_SERVERS: usize = 4;
 /// The longest common name (RFC 5280, appendix A).
 const MAX_USER_NAME_BYTES: usize = 64;
@@ -60,6 +63,7 @@ pub(super) fn check_servers_and_client(
         ));
     }
     check_server(server, findings);
+    check_revocation_lists(server, findings);
     let (mut names, mut holders) = (BTreeSet::new(), BTreeMap::new());
     for user in server.blocks(&VPN_USER).take(MAX_VPN_USERS) {
         if !names.insert(user.key().to_ascii_lowercase()) {
@@ -119,9 +123,6 @@ fn check_server(server: &Block, findings: &mut Findings) {
             "type the name or address that the certificate has",
         ));
     }
-    if server.has(&REVOCATION_LIST) && !server.has(&USER_AUTHORITY) {
-        findings.error(server.missing_leaf_problem(&USER_AUTHORITY));
-    }
     let checks_others = radius.is_some() || server.has(&USER_AUTHORITY);
     if server.is_true(&ADMIT_UNLISTED_USERS) && !checks_others {
         findings.error(server.leaf_problem(
@@ -137,6 +138,27 @@ fn check_server(server: &Block, findings: &mut Findings) {
             "nobody can connect",
             "add a user, or set admit-unlisted-users true",
         ));
+    }
+}
+
+fn check_revocation_lists(server: &Block, findings: &mut Findings) {
+    if server.has(&REVOCATION_LIST) && !server.has(&USER_AUTHORITY) {
+        findings.error(server.missing_leaf_problem(&USER_AUTHORITY));
+    }
+    let names_its_key = |list: &Der| {
+        list.0
+            .windows(AUTHORITY_KEY_OID.len())
+            .any(|it| it == AUTHORITY_KEY_OID)
+    };
+    if server.branch.is_one_of(&[&IKEV2_SERVER])
+        && !server
+            .get_all_if_valid(&REVOCATION_LIST)
+            .iter()
+            .all(names_its_key)
+    {
+        let reason = "a list has no authority key identifier, so strongSwan would ignore it";
+        let next_step = "issue it again, for openssl with authorityKeyIdentifier=keyid among its crl_extensions";
+        findings.error(server.block_problem(reason, next_step));
     }
 }
 
