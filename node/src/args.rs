@@ -130,7 +130,7 @@ pub(crate) enum Command {
     /// Connect sites through a hub, with encryption.
     #[command(subcommand)]
     Peer(cli::PeerCommand),
-    /// Add and remove the users of a WireGuard tunnel.
+    /// Add and remove the users of a tunnel.
     #[command(subcommand)]
     Tunnel(cli::TunnelCommand),
     /// Create a cluster and manage its members.

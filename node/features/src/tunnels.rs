@@ -100,16 +100,19 @@ impl Tunnels {
         self.client_addresses.subscribe()
     }
 
-    /// Why the IPsec tunnel called `name` would drop a packet between these addresses, if it would.
+    /// Why the IPsec tunnel called `name` would drop a packet between these addresses, if it would. The
+    /// associations of a `candidate` count as up.
     pub fn explain_missing_association(
         &self,
+        candidate: Option<&config::Valid>,
         name: &Name,
         source: IpAddr,
         destination: IpAddr,
     ) -> Option<String> {
         let (valid, records) = (self.node.valid_config(), self.records.get());
-        let tunnel = valid
-            .router(&self.node.identity.router)?
+        let own = &self.node.identity.router;
+        let tunnel = candidate
+            .map_or_else(|| valid.router(own), |it| it.router(own))?
             .tunnels
             .iter()
             .find(|it| it.name == *name)?;
@@ -128,7 +131,10 @@ impl Tunnels {
         let Some(first) = names.first() else {
             return (!pairs.is_empty()).then(|| format!("no subnet-pair of tunnel {name} is for {source} and {destination}, so the tunnel drops the packet"));
         };
-        let peers = &records.get(&tunnel.giid)?.peers;
+        let peers = &records
+            .get(&tunnel.giid)
+            .filter(|_| candidate.is_none())?
+            .peers;
         let has_failed = |pair| {
             peers
                 .get(&PeerStatus::pair_name(name, pair))

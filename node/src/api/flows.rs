@@ -54,11 +54,13 @@ impl Handler<TraceRequest> for Api {
             router,
         })
         .await?;
+        let valid = Arc::new(valid);
+        let candidate = Arc::clone(&valid);
         let compiled = turn
-            .run(move || compile_forwarding_state(&view, Arc::new(valid)))
+            .run(move || compile_forwarding_state(&view, valid))
             .await?;
         drop(turn);
-        trace_flow(&self.view, flow, Some(compiled)).await
+        trace_flow(&self.view, flow, Some((candidate, compiled))).await
     }
 }
 

@@ -50,6 +50,13 @@ pub(crate) fn answer_firewall(
     let address_sets = firewall.address_sets.iter();
     let address_sets = address_sets.map(|it| address_set_row(ctx, it));
     let address_sets = address_sets.chain(firewall.hosts.iter().map(host_row));
+    let address_sets = address_sets.chain(
+        router
+            .dns
+            .block_lists
+            .iter()
+            .map(|it| block_list_row(ctx, it)),
+    );
     let groups = services::services_in_match_order(valid.authority(), router, node);
     let services = groups
         .iter()
@@ -253,7 +260,7 @@ fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
     let sources = url.chain(set.host_names.iter().cloned());
     let addresses = set.addresses.iter().map(ToString::to_string);
     let values = sources.clone().chain(addresses);
-    let mut row = FirewallSet {
+    let row = FirewallSet {
         name: set.name.to_string(),
         kind: "address-set".to_owned(),
         values: values.take(MAX_VALUES_PER_CONDITION_OR_SET).collect(),
@@ -261,7 +268,30 @@ fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
         fetched: set.has_url_or_host_names().then_some(0),
         ..FirewallSet::default()
     };
-    if let Some(status) = ctx.features.address_sets.status(&set.name) {
+    with_fetch_status(row, ctx.features.address_sets.status(&set.name))
+}
+
+fn block_list_row(ctx: &NodeView, list: &config::valid::DnsBlockList) -> FirewallSet {
+    let url = list
+        .url
+        .iter()
+        .map(|it| config::secrets::mask_url(it).into_owned());
+    let values = url.chain(list.domains.iter().cloned());
+    let row = FirewallSet {
+        name: list.name.to_string(),
+        kind: "dns-block-list".to_owned(),
+        value_count: values.clone().count() as u64,
+        values: values.take(MAX_VALUES_PER_CONDITION_OR_SET).collect(),
+        ..FirewallSet::default()
+    };
+    with_fetch_status(row, ctx.features.address_sets.block_list_status(&list.name))
+}
+
+fn with_fetch_status(
+    mut row: FirewallSet,
+    status: Option<features::address_sets::AddressSetStatus>,
+) -> FirewallSet {
+    if let Some(status) = status {
         row.fetched = Some(status.range_count);
         row.fetched_unix_ms = status.fetched_unix_ms;
         row.error = status.error;

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use config::Valid;
 use config::valid::Router;
 use context::format::data_plane_stopped_error;
 use forwarding::Routing;
@@ -14,13 +15,16 @@ use types::{DropReason, FlowKey, Name};
 
 use super::NodeView;
 
+type CompiledConfig = (Arc<Topology>, Arc<Routing>);
+
 /// Evaluates `flow` against the running configuration, or against a compiled `candidate` configuration.
 pub(crate) async fn trace_flow(
     ctx: &NodeView,
     flow: TracedFlow,
-    uncommitted_config: Option<(Arc<Topology>, Arc<Routing>)>,
+    candidate: Option<(Arc<Valid>, CompiledConfig)>,
 ) -> Result<TraceReply, ApiError> {
-    let (key, is_candidate) = (flow.key, uncommitted_config.is_some());
+    let (key, is_candidate) = (flow.key, candidate.is_some());
+    let (candidate, uncommitted_config) = candidate.unzip();
     let query = TraceQuery {
         key,
         ingress: flow.interface,
@@ -38,8 +42,8 @@ pub(crate) async fn trace_flow(
         };
         return Err(ApiError::Refused { reason });
     };
-    let selector_miss = explain_selector_miss(ctx, &trace, &key)
-        .filter(|_| trace.drop_reason.is_none() && !is_candidate);
+    let selector_miss = explain_selector_miss(ctx, candidate.as_deref(), &trace, &key)
+        .filter(|_| trace.drop_reason.is_none());
     let verdict = match trace.drop_reason {
         None if selector_miss.is_some() => "drop",
         Some(_) => "drop",
@@ -76,14 +80,22 @@ pub(crate) async fn trace_flow(
 }
 
 /// Why the tunnel by which the flow leaves would not encrypt it.
-fn explain_selector_miss(ctx: &NodeView, trace: &Trace, key: &FlowKey) -> Option<String> {
+fn explain_selector_miss(
+    ctx: &NodeView,
+    candidate: Option<&Valid>,
+    trace: &Trace,
+    key: &FlowKey,
+) -> Option<String> {
     let (source, destination) = (
         trace.source_after_nat.unwrap_or(key.src.ip),
         trace.destination_after_nat.map_or(key.dst.ip, |it| it.ip),
     );
-    ctx.features
-        .tunnels
-        .explain_missing_association(trace.egress.as_ref()?, source, destination)
+    ctx.features.tunnels.explain_missing_association(
+        candidate,
+        trace.egress.as_ref()?,
+        source,
+        destination,
+    )
 }
 
 fn text_or_empty(value: Option<impl ToString>) -> String {

@@ -109,9 +109,9 @@ impl Servers {
             check_password(&*self.network, &self.settings, &self.tunnel, login),
         )
         .await;
-        answer.ok().context(
-            "there is no answer; check the secret, and that the server knows both nodes as clients",
-        )?
+        answer
+            .ok()
+            .context("there is no answer; check the secret, and the server's list of clients")?
     }
 
     async fn probe_on_request(self: Arc<Self>) {

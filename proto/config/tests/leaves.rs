@@ -34,6 +34,7 @@ const LEAVES_SKIPPED_BY_EFFECT_TEST: &[&str] = &[
     "user <name> address",
     "link-local-address",
     "multicast-group",
+    "broadcast-relay <name> interface",
 ];
 
 fn is_description_leaf(leaf: &Leaf) -> bool {

@@ -55,6 +55,7 @@ router pair dns block-list elsewhere interface wan
         wait_for_dns_answer(client, LAN_GATEWAY, "dc.corp.example", "10.1.2.3")
     };
     check(&pair)?;
+    pair.wait_for_show_text(active, "firewall", r#""fetched":1"#)?;
     pair.wait_for_ha_verdict(active, "protected")?;
     drop(list);
     pair.fail_active(Fault::PowerCut)?;

@@ -168,6 +168,7 @@ fn openvpn_over_tcp_checks_radius_and_certificates(sandbox: &Sandbox) -> Result<
     wait_for_log(&bob, CONNECTED, 2)?;
     ensure!(site.address_of_user("ann")? == address);
     authority.revoke("laptop")?;
+    check_mistakes_are_refused(&site, &authority)?;
     site.commit(&authority.settings(SERVER, &[("revocation-list", "bare.pem")])?)?;
     site.wait_until_cut_off(&laptop.host)?;
     wait_for_log(&ann, "AUTH_FAILED", 1)?;
@@ -178,6 +179,23 @@ fn openvpn_over_tcp_checks_radius_and_certificates(sandbox: &Sandbox) -> Result<
     check_transfer(&branch.host, site.client(), CLIENT.into())?;
     let _server = radius::start(&site)?;
     wait_for_log(&cy, CONNECTED, 1)
+}
+
+fn check_mistakes_are_refused(site: &Site, authority: &Authority) -> Result<()> {
+    for (file, error) in [
+        (("revocation-list", "ca.pem"), "is no CRL"),
+        (("private-key", "bob.key"), "is not the key"),
+    ] {
+        let refused = site.commit(&authority.settings(SERVER, &[file])?);
+        ensure!(
+            refused.is_err_and(|it| it.to_string().contains(error)),
+            "{file:?}"
+        );
+    }
+    let removal = site
+        .pair
+        .run_cli(site.pair.active, &["tunnel", "remove-user", "staff", "bob"])?;
+    removal.expect_exit(1, &["disable it instead"])
 }
 
 fn openvpn_serves_200_users_after_a_takeover(sandbox: &Sandbox) -> Result<()> {

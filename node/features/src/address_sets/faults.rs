@@ -15,6 +15,20 @@ use super::{AddressSetStatus, AddressSets};
 const MAX_REPLICATION_DELAY: Duration = Duration::from_secs(5);
 
 impl AddressSets {
+    /// The fetch status of the DNS block list `name`, or `None` if it has no URL.
+    pub fn block_list_status(&self, name: &Name) -> Option<AddressSetStatus> {
+        let state = self.state.get();
+        let is_wanted = |key: &&SourceKey| matches!(key, SourceKey::BlockList(it) if it.as_str() == name.as_str());
+        let key = state.source_settings.keys().find(is_wanted)?;
+        let copy = state.copies.get(key);
+        Some(AddressSetStatus {
+            range_count: copy.map_or(0, |it| it.ranges.ranges().len()) as u64,
+            fetched_unix_ms: copy.map(|it| it.fetch_info.fetched_unix_ms),
+            error: state.fetch_error(key).map(str::to_owned),
+            checksum: copy.map_or(0, |it| it.checksum),
+        })
+    }
+
     /// The fetch status of the address-set `name`, or `None` if it has no host name or URL.
     pub fn status(&self, name: &Name) -> Option<AddressSetStatus> {
         let merged = self.merged.get().0.get(name).cloned();

@@ -115,7 +115,7 @@ impl Client {
             "SIGUSR1" => return,
             _ if reason.starts_with("auth-") => (
                 DownReason::WrongKey,
-                "the server refused the login, or has no cipher in common",
+                "the server refused the user name or password, or has no cipher in common",
             ),
             "tls-error" => (
                 DownReason::WrongKey,

@@ -130,7 +130,9 @@ impl Shell {
         }
         if let Some(secret) = reply.secret {
             page.out = format!("{}\n", secret.text.trim_end());
-            page.err += "Save this now: it cannot be shown again. It works after the commit.\n";
+            if !reply.edits.is_empty() {
+                page.err += "Save this now: it cannot be shown again. It works after the commit.\n";
+            }
             if !secret.qr_rows.is_empty() {
                 page.err += &draw_qr_code(&secret.qr_rows);
             }

@@ -537,7 +537,7 @@ Examples:
   tandem show uplinks
   tandem show uplinks --json | jq '.uplinks[] | {name, state, last_error}'")]
     Uplinks(ShowOptions),
-    /// WireGuard and IPsec tunnels: their peers, handshakes and traffic, and why one is down
+    /// VPN tunnels: their peers and users, handshakes and traffic, and why one is down
     ///
     /// The tunnels (see tunnels.md) come first, and then their peers, beginning with those that are down. Below the
     /// tables are each WireGuard public key, the negotiated algorithms and the details of failures. The REST path

@@ -9,12 +9,12 @@ use config::schema::firewall::{DESTINATION, EGRESS_INTERFACE, INGRESS_INTERFACE,
 use config::schema::interface::{DNS_FORWARDER, GATEWAY};
 use config::schema::openvpn::OPENVPN_TLS_KEY;
 use config::schema::remote_access::{
-    ADMIT_UNLISTED_USERS, CLIENT_ROUTE, RADIUS, USER_AUTHORITY, USER_CLIENT_ROUTE, VPN_USER,
-    VPN_USER_ADDRESS, VPN_USER_NAME, VPN_USER_PASSWORD,
+    ADMIT_UNLISTED_USERS, CLIENT_ROUTE, IKEV2_SERVER, RADIUS, USER_AUTHORITY, USER_CLIENT_ROUTE,
+    VPN_USER, VPN_USER_ADDRESS, VPN_USER_NAME, VPN_USER_PASSWORD,
 };
 use config::schema::tunnel::{
-    ALLOWED_IP, ALLOWED_NETWORK, ALLOWED_UPLINK, ENDPOINT, EXPIRES, LISTEN_PORT, TUNNEL,
-    TUNNEL_MTU, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED, WIREGUARD_PRIVATE_KEY,
+    ALLOWED_IP, ALLOWED_NETWORK, ALLOWED_UPLINK, ENDPOINT, EXPIRES, LISTEN_PORT, PUBLIC_ADDRESS,
+    TUNNEL, TUNNEL_MTU, WIREGUARD, WIREGUARD_PEER, WIREGUARD_PEER_ENABLED, WIREGUARD_PRIVATE_KEY,
     WIREGUARD_PUBLIC_KEY,
 };
 use config::schema::{Branch, DESCRIPTION, Leaf};
@@ -266,6 +266,18 @@ fn finish_server_user(
     change: &Change,
 ) -> Result<(), String> {
     let (server, new) = (site.parent_of(user), &change.new);
+    let own_address = server
+        .value(&PUBLIC_ADDRESS)
+        .filter(|_| server.is(&IKEV2_SERVER));
+    if let Some((own, _)) = own_address
+        .zip(new.one("public-address"))
+        .filter(|(own, typed)| !own.eq_ignore_ascii_case(typed))
+    {
+        return Err(format!(
+            "Public address: the certificate of tunnel {} is for {own}",
+            tunnel.name()
+        ));
+    }
     let has_other_proof = server.has(&USER_AUTHORITY) || server.child(&RADIUS, &[]).exists();
     let made = (!has_other_proof && new.one("password").is_none())
         .then(|| BASE32_DNSSEC.encode(&rand::random::<[u8; 15]>()));
@@ -575,8 +587,9 @@ fn delete(site: &mut Site<'_>, user: &Object) -> Result<(), String> {
         site.delete(peer);
     }
     if tunnel::listener_of(&tunnel).is_some_and(|it| it.says(&ADMIT_UNLISTED_USERS, "true")) {
-        site.note(
-            "The tunnel admits unlisted users. To refuse this one, disable it instead.".to_owned(),
+        return Err(
+            "the tunnel admits unlisted users, so this one would still connect: disable it instead"
+                .to_owned(),
         );
     }
     let mut addresses: Vec<_> = user

@@ -85,6 +85,17 @@ pub fn credential_changes(old: &Candidate, new: &Candidate) -> Vec<String> {
         let (before, after) = (old.find(path).ok(), new.find(path).ok());
         let branch = path.branch();
         let is_account = branch.is_one_of(&ACCOUNTS);
+        let is_listed_user = branch.is_one_of(&[&remote_access::VPN_USER]);
+        let server = new
+            .find(&scope(path))
+            .ok()
+            .filter(|_| is_listed_user && after.is_none());
+        if server.is_some_and(|it| it.is_true(&remote_access::ADMIT_UNLISTED_USERS)) {
+            return Some(format!(
+                "{} gains the access of an unlisted user",
+                label(path)
+            ));
+        }
         if is_account && before.is_some() != after.is_some() {
             let verb = if after.is_some() { "gains" } else { "loses" };
             return Some(format!("{} {verb} access", label(path)));

@@ -39,11 +39,7 @@ pub(super) fn check_broadcast_relays(router: &Router<'_>, findings: &mut Finding
                 "{} is an uplink or a tunnel, or has no IPv4 address",
                 member.name
             );
-            findings.error(relay.leaf_problem(
-                &RELAY_INTERFACE,
-                reason,
-                "name only your own Ethernet networks",
-            ));
+            findings.error(relay.block_problem(reason, "name only your own Ethernet networks"));
         }
         let ports = relay.get_all_if_valid::<u16>(&RELAYED_PORT);
         if let Some((port, setting)) = OWN_RELAYS.iter().find(|it| ports.contains(&it.0)) {

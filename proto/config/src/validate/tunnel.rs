@@ -1,5 +1,6 @@
 //! Validates what all tunnels have: one protocol, uplinks, routes and a pair of global IDs.
 
+mod certificates;
 mod interface;
 mod ipsec;
 mod remote_access;

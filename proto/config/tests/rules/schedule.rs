@@ -8,7 +8,13 @@ fn applies(period: &str, time: &str) -> bool {
         "{PAIR}config authority schedule s\ntime-zone Europe/Berlin\nperiod {period:?}\nexit\n"
     );
     let unix_ms = time.parse::<jiff::Timestamp>().unwrap().as_millisecond();
-    config::check(&text).unwrap().authority().firewall.schedules[0]
+    config::check(&text)
+        .unwrap()
+        .authority()
+        .firewall
+        .schedules
+        .first()
+        .unwrap()
         .applies_at(unix_ms.try_into().unwrap())
 }
 

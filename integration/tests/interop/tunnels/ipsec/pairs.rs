@@ -94,15 +94,7 @@ pub(super) fn ipsec_reopens_each_subnet_pair_and_reports_a_refused_one(
     check_transfer(&remote.host, site.client(), CLIENT.into())?;
     let (.., source) = connect_hosts(site.client(), &remote.host, host(1))?;
     ensure!(source.ip().to_string() == TRANSLATED, "{source}");
-    let trace = site.pair.run_cli(
-        site.pair.active,
-        &["trace", &CLIENT.to_string(), "198.19.0.1:80"],
-    )?;
-    ensure!(
-        trace.text.contains("no security association for p0"),
-        "{}",
-        trace.text
-    );
+    check_traces(&site)?;
 
     let connections = Connections::open(site.client(), host(PAIRS))?;
     charon.swanctl(&["--rekey", "--child", &format!("child{}", PAIRS - 1)])?;
@@ -150,4 +142,28 @@ pub(super) fn ipsec_shares_a_static_route_between_two_tunnels(sandbox: &Sandbox)
         Ok(sent("branch1")?.min(sent("branch2")?) > 100_000)
     })?;
     leaks.check()
+}
+
+fn check_traces(site: &Site) -> Result<()> {
+    let trace = site.pair.run_cli(
+        site.pair.active,
+        &["trace", &CLIENT.to_string(), "198.19.0.1:80"],
+    )?;
+    ensure!(
+        trace.text.contains("no security association for p0"),
+        "{}",
+        trace.text
+    );
+
+    let edit = format!("authority {TUNNEL} ipsec subnet-pair p2 local-network 192.0.2.128/25");
+    let trace = [
+        "trace",
+        &CLIENT.to_string(),
+        "198.19.2.1:80",
+        "--edit",
+        &edit,
+    ];
+    let trace = site.pair.run_cli(site.pair.active, &trace)?;
+    ensure!(trace.text.contains("no subnet-pair"), "{}", trace.text);
+    Ok(())
 }

@@ -36,14 +36,15 @@ pub(super) fn check_ipsec(router: &Router<'_>, findings: &mut Findings) {
             .iter()
             .find(|it| have_same_addresses(**it, (tunnel, ipsec)))
         {
-            findings.error(ipsec.leaf_problem(
-                &REMOTE_ADDRESS,
-                format!(
-                    "its packets cannot be told from those of tunnel {}",
-                    other.key()
-                ),
-                "give each of the two its own remote-address, local-address or uplink",
-            ));
+            let reason = format!(
+                "its packets cannot be told from those of tunnel {}",
+                other.key()
+            );
+            findings.error(if tunnel.block(&IPSEC).is_some() {
+    ipsec.leaf_problem(&REMOTE_ADDRESS, reason, "give each of the two its own remote-address, local-address or uplink")
+} else {
+    ipsec.block_problem(reason, "add the users to that tunnel, or give each of the two its own local-address or uplink")
+});
         }
         earlier.push((tunnel, ipsec));
     }

@@ -5,25 +5,23 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
+use super::certificates::{check_key_pair, check_revocation_lists};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::openvpn::{OPENVPN_CLIENT, OPENVPN_PASSWORD, OPENVPN_SERVER, OPENVPN_USER_NAME};
 use crate::schema::remote_access::{
-    ADMIT_UNLISTED_USERS, IKEV2_SERVER, MAX_VPN_USERS, RADIUS, RADIUS_SERVER, REVOCATION_LIST,
-    USER_AUTHORITY, USER_REMOTE_NETWORK, VPN_USER, VPN_USER_ADDRESS, VPN_USER_PASSWORD,
+    ADMIT_UNLISTED_USERS, IKEV2_SERVER, MAX_VPN_USERS, RADIUS, RADIUS_SERVER, SERVER_CERTIFICATE,
+    SERVER_KEY, USER_AUTHORITY, USER_REMOTE_NETWORK, VPN_USER, VPN_USER_ADDRESS, VPN_USER_PASSWORD,
     read_address,
 };
 use crate::schema::tunnel::{
     ALLOWED_NETWORK, ALLOWED_UPLINK, CERTIFICATE, CERTIFICATE_KEY, EXPIRES, PUBLIC_ADDRESS,
     TUNNEL_ADDRESS, WIREGUARD_PEER_ENABLED,
 };
-use crate::valid::Der;
 use crate::validate::address::check_host_address;
 use crate::validate::references::check_interface_names;
 use crate::validate::view::Router;
 
-/// The encoded OID of the authority key identifier (RFC 5280 §5.2.1).
-const AUTHORITY_KEY_OID: &[u8] = &[0x06, 0x03, 0x55, 0x1d, 0x23];
 const MAX_RADIUS_SERVERS: usize = 4;
 /// The longest common name (RFC 5280, appendix A).
 const MAX_USER_NAME_BYTES: usize = 64;
@@ -35,6 +33,7 @@ pub(super) fn check_servers_and_client(
 ) {
     if let Some(client) = tunnel.block(&OPENVPN_CLIENT) {
         check_client(client, findings);
+        check_key_pair(client, [&CERTIFICATE, &CERTIFICATE_KEY], findings);
     }
     let Some(server) = tunnel
         .block(&IKEV2_SERVER)
@@ -59,11 +58,12 @@ pub(super) fn check_servers_and_client(
     {
         findings.error(tunnel.block_problem(
             "a server needs one IPv4 subnet for its users, and can have one IPv6 subnet",
-            "add an address, with a prefix-length such as 24 or 64",
+            "give each at least eight addresses, with a prefix-length such as 24 or 64",
         ));
     }
     check_server(server, findings);
     check_revocation_lists(server, findings);
+    check_key_pair(server, [&SERVER_CERTIFICATE, &SERVER_KEY], findings);
     let (mut names, mut holders) = (BTreeSet::new(), BTreeMap::new());
     for user in server.blocks(&VPN_USER).take(MAX_VPN_USERS) {
         if !names.insert(user.key().to_ascii_lowercase()) {
@@ -138,27 +138,6 @@ fn check_server(server: &Block, findings: &mut Findings) {
             "nobody can connect",
             "add a user, or set admit-unlisted-users true",
         ));
-    }
-}
-
-fn check_revocation_lists(server: &Block, findings: &mut Findings) {
-    if server.has(&REVOCATION_LIST) && !server.has(&USER_AUTHORITY) {
-        findings.error(server.missing_leaf_problem(&USER_AUTHORITY));
-    }
-    let names_its_key = |list: &Der| {
-        list.0
-            .windows(AUTHORITY_KEY_OID.len())
-            .any(|it| it == AUTHORITY_KEY_OID)
-    };
-    if server.branch.is_one_of(&[&IKEV2_SERVER])
-        && !server
-            .get_all_if_valid(&REVOCATION_LIST)
-            .iter()
-            .all(names_its_key)
-    {
-        let reason = "a list has no authority key identifier, so strongSwan would ignore it";
-        let next_step = "issue it again, for openssl with authorityKeyIdentifier=keyid among its crl_extensions";
-        findings.error(server.block_problem(reason, next_step));
     }
 }
 
