@@ -165,6 +165,13 @@ impl PairState {
                 )
             },
         );
+        // A missing IP version is first requested for all its addresses.
+        let mut selectors = children.iter().flat_map(|it| &it.remote_selectors);
+        if self.missing_since == Some(now)
+            && !selectors.any(|it| it.contains(':') == pair.remote.addr().is_ipv6())
+        {
+            self.request_at = self.request_at.max(Some(now + PEER_HEAD_START));
+        }
         let is_due = now >= *self.request_at.get_or_insert(now + PEER_HEAD_START);
         if is_due {
             self.request_at = Some(now + RETRY_INTERVAL);

@@ -48,7 +48,7 @@ pub(super) fn ipsec_reports_refusals_as_initiator(sandbox: &Sandbox) -> Result<(
         children: Vec::new(),
         ..stock_connection()
     };
-    let childless = (childless, "traffic selectors refused", "all addresses");
+    let childless = (childless, "traffic selectors refused", "the networks");
     site.wait_for_peer("branch1", "up")?;
     for (connection, reason, words) in mismatches().into_iter().chain([childless]) {
         branch.reconfigure(&connection)?;
