@@ -164,6 +164,9 @@ def compare(path, count, candidate):
         ends = endpoint(flow.source, flow.source_port), endpoint(flow.destination, flow.destination_port)
         arguments = [*ends, "--protocol", flow.protocol, "--interface", firewall.names[flow.ingress]]
         trace = json.loads(tandem("trace", "--json", "--config", candidate, *arguments))
+        # The reading covers rules and NAT, but not the traffic selectors that come after them.
+        if trace["explanation"].startswith("no subnet-pair"):
+            trace["verdict"] = "forward"
         outcome = judge(firewall, flow, trace)
         if not outcome:
             action, _, result = firewall.decide(flow)
