@@ -34,6 +34,7 @@ const LEAVES_SKIPPED_BY_EFFECT_TEST: &[&str] = &[
     "user <name> address",
     "link-local-address",
     "multicast-group",
+    "ikev2-server user <name> remote-network",
     "broadcast-relay <name> interface",
 ];
 

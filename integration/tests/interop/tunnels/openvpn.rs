@@ -62,9 +62,7 @@ const CONNECTED: &str = "Initialization Sequence Completed";
 fn openvpn_added_user_keeps_the_address_until_expired(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::start(sandbox, "")?;
     site.add_user("staff bob --protocol openvpn")?;
-    site.commit(&format!(
-        "{SERVER} key-lifetime 5\n{SERVER} reconnect-timeout 2"
-    ))?;
+    site.commit(&format!("{SERVER} key-lifetime 5"))?;
     let output = site.add_user("staff ann")?;
     let (profile, leaks) = (
         profile_in(&output)?,
@@ -202,7 +200,7 @@ fn openvpn_serves_200_users_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
     const USERS: usize = 200;
     let mut site = Site::start(sandbox, "")?;
     let (authority, remote) = (Authority::new(&site)?, site.add_remote(1)?);
-    let common = add_server(&site, &authority, &format!("{SERVER} reconnect-timeout 2"))?
+    let common = add_server(&site, &authority, "")?
         + "ifconfig-noexec\nroute-noexec\ndev tun\npersist-tun\n";
     let connect = |name: String| {
         start(

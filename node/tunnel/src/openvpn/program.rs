@@ -18,8 +18,9 @@ pub(super) const SOCKET_PATH: &str = "/run/openvpn.sock";
 const SETTINGS_PATH: &str = "/run/openvpn.conf";
 const LOGIN_PATH: &str = "/run/openvpn.login";
 
-/// Parts of the messages that follow from the options here.
-const IGNORED_MESSAGES: [&str; 4] = [
+/// Parts of the messages that follow from the options here, or list what a client supports.
+const IGNORED_MESSAGES: [&str; 5] = [
+    "peer info: ",
     "--cipher is not set",
     "--keepalive option is missing",
     "[PUSH-OPTIONS]",

@@ -86,7 +86,7 @@ section! {
     OPENVPN_SERVER = container("openvpn-server").since(ClusterVersion::V18) {
         OPENVPN_SETTINGS => common: OpenVpn;
         /// Silence after which a device connects again, as it must after a takeover.
-        RECONNECT_TIMEOUT = number("reconnect-timeout", 2, 600).default("5").unit("s").disturbs(Interface)
+        RECONNECT_TIMEOUT = number("reconnect-timeout", 4, 600).default("5").unit("s").disturbs(Interface)
             => reconnect_timeout: Duration;
         REMOTE_ACCESS;
     }
