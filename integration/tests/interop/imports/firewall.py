@@ -58,8 +58,8 @@ class Firewall:
         return {self.names[flow.egress]}
 
     def sources_after_nat(self, flow):
-        """The addresses with which a forwarded flow may leave, or None if the evaluator does not read source NAT."""
-        return None
+        """The addresses with which a forwarded flow may leave; none if the evaluator does not read source NAT."""
+        return set()
 
     def decide(self, flow, reflects_one_to_one=False):
         """Returns allow, drop, reject or no-route, the deciding rule, and the flow after destination NAT.
