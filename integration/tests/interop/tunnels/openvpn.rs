@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::reply::array_field;
 use integration::sockets::connect_hosts;
 use integration::{packages, wait};
 use lab::harness::{Case, case};
@@ -216,10 +217,9 @@ fn openvpn_serves_200_users_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
     let addresses = |site: &Site| {
         wait::until("all users", || {
             let reply = site.pair.show(site.pair.active, "tunnels")?;
-            let peers = reply["tunnels"][0]["peers"]
-                .as_array()
-                .into_iter()
-                .flatten();
+            let peers = array_field(&reply, "tunnels")
+                .iter()
+                .flat_map(|it| array_field(it, "peers"));
             let up: Vec<_> = peers
                 .filter(|it| it["state"] == "up")
                 .map(|it| it["addresses"].to_string())

@@ -140,10 +140,8 @@ impl Site {
     /// Waits until `user` is connected, and returns its first address.
     pub(super) fn address_of_user(&self, user: &str) -> Result<IpAddr> {
         let peer = self.wait_for_peer(user, "up")?;
-        Ok(peer["addresses"][0]
-            .as_str()
-            .context("no address")?
-            .parse()?)
+        let address = peer.pointer("/addresses/0").and_then(Value::as_str);
+        Ok(address.context("no address")?.parse()?)
     }
 
     /// Waits until no datagram of `from` reaches the LAN's client.
