@@ -161,6 +161,7 @@ pub struct Session {
     /// Whether the session was resumed, and has received no packet since.
     is_resumption_unconfirmed: bool,
     last_sent_at: Option<Instant>,
+    last_received_at: Option<Instant>,
     next_send_at: Instant,
     /// When the detection time expires; `None` while no packet is expected.
     detection_deadline: Option<Instant>,
@@ -180,6 +181,7 @@ impl Session {
             intervals_before_poll: None,
             is_resumption_unconfirmed: false,
             last_sent_at: None,
+            last_received_at: None,
             next_send_at: now,
             detection_deadline: None,
             rng_state: config.seed,
@@ -254,6 +256,11 @@ impl Session {
         self.detection_deadline = self.detection_deadline.map(|at| at.max(earliest));
     }
 
+    /// When the last packet arrived that the session did not discard.
+    pub const fn last_received_at(&self) -> Option<Instant> {
+        self.last_received_at
+    }
+
     /// The local session state.
     pub const fn state(&self) -> State {
         self.state
@@ -312,6 +319,7 @@ impl Session {
             return Vec::new();
         }
         self.missed_packets += self.estimate_lost_packets(now);
+        self.last_received_at = Some(now);
         self.remote = RemoteParameters {
             discriminator: Some(control.my_discriminator),
             state: control.state,

@@ -19,6 +19,14 @@ const PACING_DELAY_PER_METADATA_PACKET: Duration = Duration::from_micros(20);
 
 /// The longest time for which an idle session keeps payload keys whose negotiated secret has been forgotten.
 const OLD_PAYLOAD_KEY_SCAN_INTERVAL: Duration = Duration::from_mins(1);
+/// The reasons for which an overloaded processor can drop a hello.
+const OVERLOAD_DROP_REASONS: [DropReason; 3] = [
+    DropReason::ReceiveOverrun,
+    DropReason::QueueFull,
+    DropReason::QueueTimeout,
+];
+/// If a path timer runs later than this, hellos may be waiting unread.
+const MAX_PATH_TIMER_DELAY: Duration = Duration::from_millis(100);
 
 impl Shard {
     /// Loads the current snapshot of SVR peer paths. Shard 0 updates the snapshot before loading it.
@@ -101,6 +109,7 @@ impl Shard {
     /// keepalive.
     pub(crate) fn run_svr_timers(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
+        self.report_overload_to_paths();
         self.pipeline(out).peering().run_path_timers();
         self.pipeline(out).peering().run_key_exchange_timers();
         // The worker may sleep next, and its sessions must first follow a path that has just failed.
@@ -131,6 +140,17 @@ impl Shard {
         } else {
             session_scan_interval_when_idle(&self.env.svr_peers).map(|pause| (0, now + pause))
         };
+    }
+
+    fn report_overload_to_paths(&mut self) {
+        let (env, svr) = (&self.env, &mut self.state.svr);
+        let drops = OVERLOAD_DROP_REASONS.map(|it| env.counters.drops.get(it));
+        let drops = drops.into_iter().sum();
+        let has_dropped = std::mem::replace(&mut svr.seen_overload_drops, drops) != drops;
+        let due = svr.paths.next_deadline();
+        if has_dropped || due.is_some_and(|it| it + MAX_PATH_TIMER_DELAY < env.now) {
+            env.shared.svr_path_exchange.record_overload(env.now);
+        }
     }
 
     pub(crate) fn next_svr_timer_deadline(&self) -> Option<Instant> {

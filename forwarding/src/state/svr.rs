@@ -70,6 +70,8 @@ pub(crate) struct SvrState {
     pub(crate) ciphertext_buffer: Vec<u8>,
     pub(crate) multiplexed_datagram_buffer: Vec<u8>,
     pub(crate) inventory: PeerSessionListExchange,
+    /// This shard's number of drops for overload, when it last looked.
+    pub(crate) seen_overload_drops: u64,
     last_timestamp_us: u64,
     /// The flow hash and time of recent metadata requests, in a direct-mapped table.
     recent_requests: Vec<(u64, Instant)>,
@@ -98,6 +100,7 @@ impl SvrState {
             ciphertext_buffer: Vec::new(),
             multiplexed_datagram_buffer: Vec::new(),
             inventory: PeerSessionListExchange::default(),
+            seen_overload_drops: 0,
             last_timestamp_us: 0,
             recent_requests: Vec::new(),
             hasher: RandomState::with_seeds(seed, 1, 2, 3),

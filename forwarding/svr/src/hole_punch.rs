@@ -1,5 +1,5 @@
 //! NAT hole punching. A restarted router does not know the port of a peer behind NAT, so that peer
-//! sends extra hellos as soon as it misses one.
+//! sends extra hellos as soon as it misses one. An overloaded router uses them too, to get more replies.
 
 use core::time::Duration;
 
@@ -28,6 +28,11 @@ impl HolePunch {
     pub(crate) fn on_hello_received(&mut self, interval: Option<Duration>, now: Instant) {
         let due = interval.map(|it| now + it);
         self.schedule = due.map(|due| (due + LATE_HELLO_GRACE_PERIOD, due + MAX_PUNCH_DURATION));
+    }
+
+    /// Sends extra hellos from `first` to `last` or until a hello is received, unless some are scheduled already.
+    pub(crate) fn schedule_if_idle(&mut self, first: Instant, last: Instant) {
+        self.schedule.get_or_insert((first, last));
     }
 
     pub(crate) const fn on_hello_sent(&mut self, control: ControlPacket) {

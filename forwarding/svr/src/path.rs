@@ -10,6 +10,7 @@
 //! A path is also down while either end has no carrier or no address, whatever BFD says.
 
 mod mtu_probe;
+mod overload;
 mod state;
 
 use core::num::NonZeroU32;
@@ -94,6 +95,8 @@ pub enum Event {
     },
     /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
+    /// A timer event on a router that may have dropped or delayed the peer's packets, most recently at this time.
+    TickAfterOverload(Instant),
 }
 
 /// An output of the path state machine: a packet to send to the peer, or a measurement to record.
@@ -303,6 +306,10 @@ impl PeerPath {
                 bfd_event = Some(bfd::Event::Received(hello.bfd_packet));
             }
             Event::Tick => bfd_event = Some(bfd::Event::Tick),
+            Event::TickAfterOverload(at) => {
+                self.excuse_silence_until(at);
+                bfd_event = Some(bfd::Event::Tick);
+            }
             Event::ProbeReply(probe) => actions.extend(self.on_probe_reply(probe, now)),
             Event::HelloRequested => self.owes_hello |= self.may_send_unscheduled_hello(now),
             Event::SigningKeysReady => self.owes_hello = true,

@@ -218,7 +218,7 @@ impl<O: Outbox> Peering<'_, '_, O> {
                 path_probe_reply: Some(probe),
                 ..Header::default()
             };
-            self.send_on_path(&path, &[], &reply, &[]);
+            self.send_on_path(&path, &reply, &[]);
         } else if let Some(probe) = header.path_probe_reply {
             self.handle_path_event(position, Event::ProbeReply(probe));
         } else {

@@ -141,18 +141,20 @@ impl<O: Outbox> Peering<'_, '_, O> {
             .cycle()
             .take(paths.len() * CARRIER_LOSS_REPORT_COPIES)
         {
-            self.send_on_path(path, &[], &header, &[]);
+            self.send_on_path(path, &header, &[]);
         }
     }
 
     pub(crate) fn run_path_timers(&mut self) {
         let now = self.env.now;
+        let overloaded_at = self.env.shared.svr_path_exchange.last_overloaded_at();
+        let tick = overloaded_at.map_or(Event::Tick, Event::TickAfterOverload);
         // A path that is due again at once waits for the next call.
         for _ in 0..self.svr.paths.path_count() {
             let Some(position) = self.svr.paths.pop_due_path(now) else {
                 break;
             };
-            self.handle_path_event(position, Event::Tick);
+            self.handle_path_event(position, tick);
             let table = &mut self.svr.paths;
             if let Some(path) = table.get(position).filter(|it| it.machine.has_expired(now)) {
                 let (peer, address) = (&path.snapshot.plan.peer, path.snapshot.state.peer_endpoint);
@@ -221,7 +223,7 @@ impl<O: Outbox> Peering<'_, '_, O> {
             match action {
                 Action::SendHello(control) => self.send_hello(position, control),
                 Action::SendProbe(probe) => {
-                    self.send_on_path(&path, &[], &probe_header(probe), &[]);
+                    self.send_on_path(&path, &probe_header(probe), &[]);
                 }
                 Action::SendMtuProbe(probe, length) => self.send_mtu_probe(&path, probe, length),
                 Action::LatencySample(latency) => {
@@ -267,7 +269,10 @@ impl<O: Outbox> Peering<'_, '_, O> {
             since_restart_ms: self.ms_since_start_without_sessions(&path.plan.peer),
             ..Header::default()
         };
-        let is_sent = self.send_on_path(path, &wire::bfd::encode(&control), &header, &[]);
+        let is_sent = self.out_of_band_route(path).is_some_and(|route| {
+            self.sign_path_message(path, &wire::bfd::encode(&control), &header, &[])
+                && self.send_ahead_of_traffic(&route)
+        });
         path.counters
             .count_many(PathCounter::SentHello, is_sent.into());
         is_sent
@@ -304,22 +309,22 @@ impl<O: Outbox> Peering<'_, '_, O> {
         if self.sign_path_message(path, &[], &header, &[]) {
             let unpadded = ip_header_len + udp::HEADER_LEN + self.svr.payload_buffer.len();
             let padding = vec![0; usize::from(length).saturating_sub(unpadded)];
-            self.send_on_path(path, &[], &header, &padding);
+            self.send_on_path(path, &header, &padding);
         }
     }
 
-    /// Sends signed metadata on `path`, between the bytes `front` and `padding`. Returns whether it was sent.
+    /// Sends signed metadata and `padding` on `path`.
     pub(super) fn send_on_path(
         &mut self,
         path: &PathSnapshot,
-        front: &[u8],
         header: &Header<'_>,
         padding: &[u8],
-    ) -> bool {
-        self.out_of_band_route(path).is_some_and(|route| {
-            self.sign_path_message(path, front, header, padding)
-                && self.send_signed_metadata(&route)
-        })
+    ) {
+        if let Some(route) = self.out_of_band_route(path)
+            && self.sign_path_message(path, &[], header, padding)
+        {
+            self.send_signed_metadata(&route);
+        }
     }
 
     /// Fills the payload buffer with a message about `path`. Returns whether it could be signed.

@@ -15,6 +15,7 @@ use wire::{IpPacket, Payload};
 
 use super::carriage::EncryptionReason;
 use super::{GLOBAL_TENANT, Peering};
+use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::packet::Packet;
@@ -210,6 +211,18 @@ impl<O: Outbox> Peering<'_, '_, O> {
         let sent = self.transmit_to_peer(route, SIGNED_METADATA_TTL, segment, &payload);
         self.svr.payload_buffer = payload;
         sent.is_ok()
+    }
+
+    /// Like [`Self::send_signed_metadata`], for an out-of-band packet that must get through a saturated link.
+    pub(super) fn send_ahead_of_traffic(&mut self, route: &EgressAndHeaders) -> bool {
+        let segment = TcpHeaderSource::Generated(route.tcp_numbers);
+        let parts = route.frame_parts(SIGNED_METADATA_TTL, segment, &self.svr.payload_buffer);
+        let (frame, out) = (&mut *self.output.frame_buffer, &mut *self.output.out);
+        let is_built = rebuild_frame(frame, &parts).is_some();
+        if is_built {
+            out.transmit_control(route.egress, frame, Offload::None);
+        }
+        is_built
     }
 
     /// Builds and sends a frame to a peer. A datagram between virtual waypoints goes into the UDP flow of their path.

@@ -24,6 +24,8 @@ pub(crate) struct FakeOutbox {
     /// The marks of the frames that were sent through a shaping queue.
     pub(crate) queue_marks: Vec<QueueMark>,
     pub sent_frames: Vec<(PortIndex, Vec<u8>)>,
+    /// How many of the sent frames overtake forwarded traffic.
+    pub control_frame_count: u64,
     pub neighbor_events: Vec<neighbor::Event>,
     pub address_conflicts: Vec<AddressConflict>,
     /// The hand-overs between shards, in delivery order.
@@ -62,6 +64,11 @@ impl Outbox for FakeOutbox {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         self.sent_frames.push((egress, frame.to_vec()));
         self.sent_frame_offloads.push(offload);
+    }
+
+    fn transmit_control(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        self.control_frame_count += 1;
+        self.transmit(egress, frame, offload);
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {

@@ -14,6 +14,7 @@ mod key_pairs;
 mod key_settings;
 mod metadata;
 mod multiplexing;
+mod overload;
 mod path_mtu;
 mod paths;
 mod recovery;
