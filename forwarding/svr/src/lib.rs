@@ -19,6 +19,7 @@ mod plan;
 mod security;
 mod sequence;
 pub mod session_handshake;
+mod session_uuid;
 mod trust;
 pub mod waypoint;
 
@@ -31,4 +32,5 @@ pub use plan::{LostSessionDetection, PathPlan, PathTimers, Plan};
 pub use security::SecurityPolicy;
 pub use sequence::DuplicationSequenceState;
 pub use session_handshake::MetadataHandshake;
+pub use session_uuid::{SessionUuidKey, random_uuid};
 pub use trust::{KeyBytes, PeerTrust, StaticKeys, TrustedPeer};

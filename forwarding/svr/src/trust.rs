@@ -22,6 +22,8 @@ pub struct PeerTrust {
     pub peers: BTreeMap<Name, TrustedPeer>,
     /// The payload secrets of each security policy that has shared keys, for sessions whose service has none.
     pub payload_secrets_by_policy: BTreeMap<Name, Arc<[Secret]>>,
+    /// The key by which this router recognizes its own sessions; `None` if it has no private key.
+    pub session_uuid_key: Option<crate::SessionUuidKey>,
 }
 
 /// The keys and permissions of one peer.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use config::valid::{Authority, Peer, PeerSecurityPolicy, Router};
-use svr::{PeerTrust, SecurityPolicy, StaticKeys, TrustedPeer};
+use svr::{PeerTrust, SecurityPolicy, SessionUuidKey, StaticKeys, TrustedPeer};
 use types::Name;
 use wire::svr::payload::Secret;
 
@@ -25,7 +25,9 @@ pub(super) fn compile(authority: &Authority, router: &Router) -> PeerTrust {
         let secrets = keys.map(|(_, secret)| Secret::new(&secret.0));
         (policy.name.clone(), secrets.collect())
     };
+    let private_key = router.private_key.as_ref();
     PeerTrust {
+        session_uuid_key: private_key.map(|it| SessionUuidKey::derive(it.as_bytes())),
         peers: router.peers.iter().map(trusted).collect(),
         payload_secrets_by_policy: authority.security_policies.iter().map(secrets).collect(),
     }

@@ -360,6 +360,7 @@ impl<O: Outbox> Peering<'_, '_, O> {
         {
             return Err(DropReason::AccessDenied);
         }
+        self.check_restored_session(metadata.path, &described.peering, &origin)?;
         self.replace_conflicting_sessions(&context, metadata, &described)?;
         let setup = SessionSetup {
             ingress: reverse.interface,

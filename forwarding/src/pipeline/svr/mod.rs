@@ -34,6 +34,7 @@ mod path_mtu;
 mod paths;
 mod receive;
 mod relay;
+mod restore;
 mod router_ping;
 mod select_path;
 mod send;

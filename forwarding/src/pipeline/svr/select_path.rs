@@ -60,7 +60,7 @@ impl<'a, O: Outbox> Peering<'a, '_, O> {
         let peering = SvrSessionInfo {
             end: SvrRole::Initiator,
             peer: path.plan.peer.clone(),
-            uuid: random_uuid(),
+            uuid: self.new_session_uuid(key),
             context: *key,
             moves: 0,
             remote: None,
@@ -385,9 +385,4 @@ fn transport_between_waypoints(context: &FlowKey, carriage: Carriage) -> Protoco
     } else {
         Protocol::UDP
     }
-}
-
-/// Generates a random UUID of version 4 (RFC 9562 §5.4).
-fn random_uuid() -> u128 {
-    rand::random::<u128>() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::{KeyExchangeStatus, Plan};
-use svr::{KeyBytes, SecurityPolicy, StaticKeys, TrustedPeer};
+use svr::{KeyBytes, SecurityPolicy, SessionUuidKey, StaticKeys, TrustedPeer};
 use types::{DropReason, Endpoint, Instant, Name};
 use wire::svr::key_exchange::MessageType;
 
@@ -35,6 +35,7 @@ pub(super) fn public_key(number: u8) -> KeyBytes {
 /// What one router knows about its peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TrustSettings {
+    /// The router's private key; 0 for none.
     pub own_key: u8,
     /// The peer's public keys; empty for the shared key.
     pub peer_keys: Vec<u8>,
@@ -60,6 +61,8 @@ impl TrustSettings {
 
     pub(super) fn apply_to(&self, plan: &mut Plan) {
         let plan = Arc::make_mut(&mut plan.svr_peers);
+        plan.trust.session_uuid_key =
+            (self.own_key > 0).then(|| SessionUuidKey::derive(&private_key(self.own_key)));
         let with_keys = |numbers: &[u8]| TrustedPeer {
             keys: numbers
                 .iter()

@@ -19,6 +19,7 @@ mod path_mtu;
 mod paths;
 mod recovery;
 mod relay;
+mod restores;
 mod shaping;
 mod silence;
 mod sites;

@@ -158,3 +158,11 @@ fn neighborhood_sets_the_local_waypoint_limit_and_the_remote_port_range() {
     });
     assert_eq!(limits, [(70_000, 16_384..=65_535), (50_000, 2_000..=3_000)]);
 }
+
+#[test]
+fn only_a_router_with_a_private_key_recognizes_its_sessions() {
+    let key = "router branch private-key AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    let valid = peering_config_with(key, "", "");
+    let keys = ["branch", "hub"].map(|it| svr_plan_of(&valid, it).trust.session_uuid_key);
+    assert_eq!(keys.map(|it| it.is_some()), [true, false]);
+}
