@@ -12,13 +12,15 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::site::{Fault, HostSpec};
 use lab::topology::pair_witness::{CLIENT, SERVER};
+use lab::topology::{RedundancyGroupLayout, Side};
 
 use crate::gateway::run_on_host;
-use crate::program;
+use crate::{program, router};
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_schedule_ends_open_sessions_also_after_a_takeover),
     case!(broadcasts_and_the_link_local_gateway_follow_the_active_node),
+    case!(broadcasts_are_relayed_once_between_groups_on_different_nodes),
     case!(rules_with_the_router_as_source_filter_its_own_traffic),
 ];
 
@@ -95,6 +97,34 @@ fn broadcasts_and_the_link_local_gateway_follow_the_active_node(sandbox: &Sandbo
         relayed.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     }
     expect_no_datagram(&other, QUIET_TIME)
+}
+
+fn broadcasts_are_relayed_once_between_groups_on_different_nodes(sandbox: &Sandbox) -> Result<()> {
+    const PORT: u16 = 27_036;
+    let spec = router()
+        .groups(RedundancyGroupLayout::PerInterface)
+        .edit_config(|text| text.replace("source-nat  true", "source-nat  false"));
+    let mut pair = Pair::build(sandbox, spec)?;
+    pair.start_members()?;
+    for side in Side::BOTH {
+        pair.wait_until_active(side)?;
+        pair.wait_for_ha_verdict(side, "protected")?;
+    }
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
+    let relay = [&format!("port {PORT}"), "interface lan", "interface wan"]
+        .map(|it| format!("router pair broadcast-relay games {it}"));
+    pair.commit_settings(Side::A, &relay.each_ref().map(String::as_str))?;
+    let (client, server) = (&pair.network.client, &pair.network.server);
+    for (from, source, to) in [(client, CLIENT, server), (server, SERVER, client)] {
+        let sender = bind_udp(from, source.into())?;
+        let receiver = to.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)))??;
+        receiver.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+        sender.set_broadcast(true)?;
+        sender.send_to(b"anyone?", (Ipv4Addr::BROADCAST, PORT))?;
+        ensure!(receive_datagram(&receiver)? == (b"anyone?".to_vec(), sender.local_addr()?));
+        expect_no_datagram(&receiver, QUIET_TIME)?;
+    }
+    Ok(())
 }
 
 fn rules_with_the_router_as_source_filter_its_own_traffic(sandbox: &Sandbox) -> Result<()> {

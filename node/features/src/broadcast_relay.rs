@@ -1,4 +1,7 @@
-//! Repeats UDP broadcasts in other networks. It keeps no state, so the active node simply does it.
+//! Repeats UDP broadcasts in other networks. It keeps no state.
+//!
+//! Both nodes receive a broadcast. Each copies it to the interfaces that it is active on, so the relay also works between
+//! redundancy groups that are on different nodes.
 //!
 //! A copy keeps its sender's address, and only senders in the ingress subnet are relayed. No copy can therefore loop.
 
@@ -91,16 +94,21 @@ impl Actor for RelayActor {
             .map_or_default(|it| it.broadcast_relays.as_slice().into());
         let relays = Arc::clone(&self.relays);
         self.frames.set_filter(move |packet| {
-            (packet.is_node_active_on_ingress
-                && relays
-                    .iter()
-                    .any(|it| repeats(it, packet.interface, packet.ip)))
-            .into()
+            relays
+                .iter()
+                .any(|it| repeats(it, packet.interface, packet.ip))
+                .into()
         });
     }
 }
 
 impl RelayActor {
+    /// Whether this node sends the copy on `egress`. If each node has that interface for itself, the ingress decides.
+    fn is_sender(&self, ingress: &InterfacePlan, egress: &InterfacePlan) -> bool {
+        let deciding = if egress.shared { egress } else { ingress };
+        self.punt.is_active(deciding.giid)
+    }
+
     fn repeat(&self, punted: &PuntedFrame) -> Result<(), DropReason> {
         let topology = self.punt.topology();
         let Frame::Ip(ip) = wire::packet::parse(&punted.frame)? else {
@@ -136,7 +144,7 @@ impl RelayActor {
         for egress in topology
             .interfaces
             .iter()
-            .filter(|it| names.contains(&it.plan.name))
+            .filter(|it| names.contains(&it.plan.name) && self.is_sender(ingress, &it.plan))
         {
             let (mac, address) = destination_on(&egress.plan, destination);
             let from = (
@@ -145,14 +153,13 @@ impl RelayActor {
             );
             if payload.len() + IP_AND_UDP_HEADER_BYTES > egress.plan.mtu.into() {
                 self.punt.count_drop(DropReason::TooBig);
-            } else if self.punt.is_active(egress.plan.giid)
-                && wire::build::udp_v4(
-                    &mut frame,
-                    from,
-                    (mac, SocketAddrV4::new(address, dst_port)),
-                    payload,
-                )
-                .is_some()
+            } else if wire::build::udp_v4(
+                &mut frame,
+                from,
+                (mac, SocketAddrV4::new(address, dst_port)),
+                payload,
+            )
+            .is_some()
             {
                 self.punt.send_frame(egress.plan.giid, &frame);
             }
