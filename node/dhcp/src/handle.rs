@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::valid::LeasedAddress;
+use runtime::actor::Actor;
 use runtime::mailbox::{MailboxSender, mailbox};
 use runtime::{Clock, Subsystem, watch};
 use tokio::sync::oneshot;
@@ -49,14 +50,14 @@ pub struct Handle {
     dns_host_limit_violations: types::LimitHits,
 }
 
-/// Loads the lease file and starts the actors.
-pub fn start(
+/// Loads the lease file and starts the DHCP actor. The caller runs the returned DNS actor.
+pub fn start<N: Network, D: DnsNetwork>(
     settings: Settings,
-    mut network: impl Network,
-    dns_network: impl DnsNetwork,
+    mut network: N,
+    dns_network: D,
     clock: Clock,
     subsystem: &mut Subsystem,
-) -> Handle {
+) -> (Handle, impl Actor + use<N, D>) {
     let (plan, outputs) = (network.rebuild_plan(&[]), PublishedState::default());
     let now = Now::read(clock);
     let store = LeaseStore::open(settings.lease_file, settings.is_new_router, &plan, now);
@@ -71,15 +72,15 @@ pub fn start(
         forwarder.per_host_limit_violations(),
     );
     subsystem.spawn_actor("dhcp", clock, service);
-    subsystem.spawn_actor("dns forwarder", clock, forwarder);
-    Handle {
+    let handle = Handle {
         calls,
         outputs,
         is_replicating,
         dns_status,
         dns_counters,
         dns_host_limit_violations,
-    }
+    };
+    (handle, forwarder)
 }
 
 impl Handle {

@@ -12,6 +12,7 @@ mod requests;
 mod resolver_order;
 mod status;
 
+use anyhow::Context as _;
 use context::faults::FaultCheck;
 use context::{Feature, NodeContext, Setup};
 use forwarding::PuntService;
@@ -35,7 +36,10 @@ pub struct Dhcp {
 }
 
 impl Dhcp {
-    pub(crate) fn start(setup: &mut Setup<'_>, routing: watch::Receiver<RoutingSnapshot>) -> Self {
+    pub(crate) fn start(
+        setup: &mut Setup<'_>,
+        routing: watch::Receiver<RoutingSnapshot>,
+    ) -> anyhow::Result<Self> {
         let (node, punt) = (setup.node.clone(), setup.node.data_plane.punt());
         let record = node.running_config.get().commit_record.clone();
         let is_first_start =
@@ -54,15 +58,19 @@ impl Dhcp {
             server_arp_socket: None,
             client_arp_socket: None,
         };
-        let service = ::dhcp::start(
+        let (service, forwarder) = ::dhcp::start(
             settings,
             network,
             DnsDataPlane(punt),
             node.clock,
             setup.subsystem,
         );
+        // On the node's runtime, each batch of queries would wake both of its threads.
+        setup
+            .spawn_on_thread("dns forwarder", "dns", forwarder)
+            .context("cannot start the DNS forwarder")?;
         replication::start(setup, &service);
-        Self { node, service }
+        Ok(Self { node, service })
     }
 
     /// The plan, the status and the leases that the services publish.
