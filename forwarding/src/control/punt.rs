@@ -19,10 +19,11 @@ use wire::packet::parse;
 use crate::control::context::DataPlaneContext;
 use crate::io::port::{BATCH_SIZE, Offload};
 use crate::io::punt_socket::PuntSocket;
-use crate::model::plan::Topology;
-use crate::state::outbox::PipelineStage;
+use crate::model::plan::{PortIndex, Topology};
+use crate::state::outbox::{PipelineStage, QueuedFrame};
 use crate::state::punt::{PuntService, Subscription};
 use crate::state::router_sessions::LocalFlowOrigin;
+use crate::worker::inbox::InboxItem;
 
 /// Capacity of a punt interface's frame queue. It exceeds the TCP window used to transfer a full BGP table.
 const PUNT_QUEUE_CAPACITY: usize = 1024;
@@ -74,13 +75,15 @@ impl PuntHandle {
     /// Sends an untagged frame on `interface`, whether this node is active or standby.
     pub fn send_frame(&self, interface: Giid, frame: &[u8]) {
         let target = (interface, PipelineStage::LocalFrame);
-        self.inject_unless_queue_half_full(target, (frame, Offload::None));
+        self.queue_unless_half_full(target, (frame, Offload::None));
+        self.flush();
     }
 
     /// Routes the IP packet in `frame`, whose source is a router address, and sets its MAC addresses. The standby drops
     /// packets from virtual addresses.
     pub fn route_and_send(&self, frame: &[u8], offload: Offload) {
-        self.inject_ip_packet_at_stage(PipelineStage::LocalPacket, frame, offload);
+        self.queue_ip_packet_at_stage(PipelineStage::LocalPacket, frame, offload);
+        self.flush();
     }
 
     /// Sends the IP packet in `frame` like [`Self::route_and_send`] if its source is a router address. Otherwise it belongs
@@ -88,10 +91,25 @@ impl PuntHandle {
     ///
     /// Replies reach the filter of the sender's service, addressed to that address and the original port.
     pub fn send_with_nat_session(&self, sender: LocalFlowOrigin, frame: &[u8], offload: Offload) {
-        self.inject_ip_packet_at_stage(PipelineStage::Outbound(sender), frame, offload);
+        self.queue_with_nat_session(sender, frame, offload);
+        self.flush();
     }
 
-    fn inject_ip_packet_at_stage(&self, stage: PipelineStage, frame: &[u8], offload: Offload) {
+    /// Like [`Self::send_with_nat_session`], but the packet may wait for the next [`Self::flush`].
+    pub fn queue_with_nat_session(&self, sender: LocalFlowOrigin, frame: &[u8], offload: Offload) {
+        self.queue_ip_packet_at_stage(PipelineStage::Outbound(sender), frame, offload);
+    }
+
+    /// Wakes the session processor if packets wait for it.
+    pub fn flush(&self) {
+        if let Some(worker) = self.0.worker_pool.load().workers.first()
+            && !worker.inbox.queue.is_empty()
+        {
+            worker.inbox.waker.wake();
+        }
+    }
+
+    fn queue_ip_packet_at_stage(&self, stage: PipelineStage, frame: &[u8], offload: Offload) {
         let topology = self.topology();
         let home = match parse(frame) {
             Ok(Frame::Ip(ip)) => topology.interface_with_address(ip.src),
@@ -99,7 +117,7 @@ impl PuntHandle {
         };
         if let Some(interface) = home.or(topology.interfaces.first()) {
             let target = (interface.plan.giid, stage);
-            self.inject_unless_queue_half_full(target, (frame, offload));
+            self.queue_unless_half_full(target, (frame, offload));
         }
     }
 
@@ -131,19 +149,27 @@ impl PuntHandle {
         }
     }
 
-    /// Injects a frame from a local service, or drops it if the hand-over queue is half full. The rest is reserved for
+    /// Queues a frame from a local service, or drops it if the hand-over queue is half full. The rest is reserved for
     /// routing protocols and forwarded packets.
-    fn inject_unless_queue_half_full(
+    fn queue_unless_half_full(
         &self,
-        target: (Giid, PipelineStage),
-        frame: (&[u8], Offload),
+        (interface, stage): (Giid, PipelineStage),
+        (frame, offload): (&[u8], Offload),
     ) {
+        let item = || {
+            let input = QueuedFrame {
+                // A placeholder: the session processor looks up the port in its current plan.
+                ingress: PortIndex(usize::MAX),
+                frame: self.0.shared.buffer_pool.copy_into_pooled_buffer(frame),
+                offload,
+                stage,
+                queued_at: self.0.factory.clock.now(),
+            };
+            InboxItem::Injected(interface, input)
+        };
         let pool = self.0.worker_pool.load();
         let queue = pool.workers.first().map(|worker| &worker.inbox.queue);
-        if queue.is_some_and(|queue| queue.len() < queue.capacity() / 2) {
-            self.0
-                .inject_frame(target, frame, self.0.factory.clock.now());
-        } else {
+        if !queue.is_some_and(|it| it.len() < it.capacity() / 2 && it.push(item()).is_ok()) {
             self.count_drop(DropReason::QueueFull);
         }
     }

@@ -7,6 +7,7 @@
 
 mod connections;
 mod queries;
+mod recent_answers;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -22,7 +23,8 @@ use wire::{Frame, IpPacket, Payload};
 
 use self::connections::Connections;
 pub(crate) use self::queries::MAX_PENDING_QUERIES;
-use self::queries::{ForwardDecision, PendingQueries};
+use self::queries::{AnsweredQuery, ForwardDecision, PendingQueries};
+use self::recent_answers::RecentAnswers;
 use self::window::DnsmasqFlowControl;
 use crate::dns_message::{DNS_PORT, Summary};
 use crate::plan::Plan;
@@ -74,6 +76,7 @@ pub enum GeneratedFrame {
 /// Decides on each frame between the data plane and dnsmasq.
 pub struct DnsTrafficFilter {
     queries: PendingQueries,
+    recent_answers: RecentAnswers,
     accepted_tcp_connections: Connections,
     window: DnsmasqFlowControl,
     /// Whether dnsmasq is starting or reloading, and must get no frame yet.
@@ -97,6 +100,7 @@ impl Default for DnsTrafficFilter {
     fn default() -> Self {
         Self {
             queries: PendingQueries::new(),
+            recent_answers: RecentAnswers::default(),
             accepted_tcp_connections: Connections::new(0),
             window: DnsmasqFlowControl::default(),
             is_input_held: false,
@@ -132,6 +136,12 @@ impl DnsTrafficFilter {
             .collect();
         self.silence_timers.apply_plan(plan);
         self.screen.send(Screen::new(plan, hosts));
+        self.recent_answers.suspend();
+    }
+
+    /// Tells the filter the time of the system clock. Call it before each batch of frames from the data plane.
+    pub fn set_system_time(&mut self, unix_ms: u64) {
+        self.recent_answers.set_system_time(unix_ms);
     }
 
     /// Keeps new TCP connections for the next dnsmasq process, until [`Self::resume_input`].
@@ -152,8 +162,9 @@ impl DnsTrafficFilter {
     }
 
     /// Passes nothing to dnsmasq until [`Self::resume_input`].
-    pub(crate) const fn hold_input(&mut self) {
+    pub(crate) fn hold_input(&mut self) {
         self.is_input_held = true;
+        self.recent_answers.suspend();
     }
 
     pub(crate) const fn is_input_held(&self) -> bool {
@@ -190,6 +201,7 @@ impl DnsTrafficFilter {
             ip: ip.src,
         };
         match (key.protocol == Protocol::UDP, key.dst.port == DNS_PORT) {
+            (true, true) if self.repeat_recent_answer(interface, frame, &ip, key) => Ok(false),
             (true, true) => {
                 let query = Summary::of_request(udp_data(frame, &ip));
                 let query = query.ok_or(DropReason::DnsMalformed)?;
@@ -205,6 +217,28 @@ impl DnsTrafficFilter {
             (false, true) => self.admit_segment(frame, &ip, sender, now),
             (false, false) => Ok(true),
         }
+    }
+
+    /// Answers the query in `frame` as dnsmasq has just answered an equal one. Returns whether that was possible.
+    fn repeat_recent_answer(
+        &mut self,
+        interface: Giid,
+        frame: &[u8],
+        ip: &IpPacket,
+        key: FlowKey,
+    ) -> bool {
+        let answer = self
+            .recent_answers
+            .answer_to(interface, udp_data(frame, ip));
+        let answer = answer.filter(|_| would_reach_dnsmasq(frame, ip));
+        let Some(reply) = answer.and_then(|it| datagram(ip, key.reversed(), &it)) else {
+            return false;
+        };
+        self.generated.push_back(GeneratedFrame::ToClient(reply));
+        self.counters.queries += 1;
+        self.counters.answers += 1;
+        self.counters.local_answers += 1;
+        true
     }
 
     fn admit_query(
@@ -236,7 +270,14 @@ impl DnsTrafficFilter {
         }
         let client = ip.flow_key().ok_or(DropReason::Malformed)?.src;
         let (origin, position) = ((sender, client), self.window.next_query_number());
-        if let Err(host) = self.queries.admit((query, frame), origin, position, now) {
+        let asked_in = self
+            .recent_answers
+            .version()
+            .filter(|_| would_reach_dnsmasq(frame, ip));
+        if let Err(host) = self
+            .queries
+            .admit((query, frame), origin, (position, asked_in), now)
+        {
             self.host_limit_violations
                 .record(Resource::DnsQueries, host, now);
             return Err(DropReason::DnsHostLimit);
@@ -287,23 +328,12 @@ impl DnsTrafficFilter {
             return true;
         };
         match (key.protocol, key.src.port == DNS_PORT) {
-            (Protocol::UDP, true) => {
-                let data = udp_data(frame, &ip);
-                let answer = Summary::read(data, MessageType::Response);
-                let interface = answer.and_then(|it| self.record_answer(&it, &key, now));
-                let Some((refusal, data)) = self.screen.get().replace_answer(interface, data)
-                else {
-                    return true;
-                };
-                self.counters.blocked_queries += u64::from(refusal == Refusal::Blocked);
-                self.counters.rebinding_answers += u64::from(refusal == Refusal::PrivateAddress);
-                self.generated
-                    .extend(datagram(&ip, key, &data).map(GeneratedFrame::ToClient));
-                false
-            }
+            (Protocol::UDP, true) => self.admit_answer(udp_data(frame, &ip), &ip, key, now),
             (Protocol::UDP, false) => Summary::read(udp_data(frame, &ip), MessageType::Query)
                 .is_none_or(|query| self.may_forward(&query, &ip, now)),
             (Protocol::TCP, true) => {
+                // The process that serves the connection adds its answers to dnsmasq's cache.
+                self.recent_answers.suspend();
                 self.accepted_tcp_connections
                     .admit_dnsmasq_segment(&ip, now, &mut self.generated)
             }
@@ -311,16 +341,46 @@ impl DnsTrafficFilter {
         }
     }
 
-    /// Returns the interface of the query that `answer` belongs to.
-    fn record_answer(&mut self, answer: &Summary, key: &FlowKey, now: Instant) -> Option<Giid> {
+    fn admit_answer(&mut self, data: &[u8], ip: &IpPacket, key: FlowKey, now: Instant) -> bool {
+        let answer = Summary::read(data, MessageType::Response);
+        let query = answer.and_then(|it| self.record_answer(&it, &key, now));
+        let interface = query.as_ref().map(|it| it.interface);
+        let cached = query.filter(|it| !it.is_forwarded);
+        if cached.is_none() {
+            self.recent_answers.record_forwarded_answer(data);
+        }
+        let Some((refusal, data)) = self.screen.get().replace_answer(interface, data) else {
+            if let Some(query) = cached
+                && let Some(asked_in) = query.asked_in
+                && let Some((ip, _)) = parse_flow(&query.frame)
+            {
+                let asked = udp_data(&query.frame, &ip);
+                self.recent_answers
+                    .store((asked_in, query.interface), asked, data);
+            }
+            return true;
+        };
+        self.counters.blocked_queries += u64::from(refusal == Refusal::Blocked);
+        self.counters.rebinding_answers += u64::from(refusal == Refusal::PrivateAddress);
+        self.generated
+            .extend(datagram(ip, key, &data).map(GeneratedFrame::ToClient));
+        false
+    }
+
+    /// Returns the query that `answer` belongs to.
+    fn record_answer(
+        &mut self,
+        answer: &Summary,
+        key: &FlowKey,
+        now: Instant,
+    ) -> Option<AnsweredQuery> {
         self.has_replied = true;
         self.counters.answers += 1;
         self.counters.failed_answers += u64::from(answer.has_error_rcode());
-        let (position, is_forwarded, interface) =
-            self.queries.remove_answered_query(answer, key.dst)?;
-        self.window.record_read_by_dnsmasq(position, now);
-        self.counters.local_answers += u64::from(!is_forwarded && !answer.has_error_rcode());
-        Some(interface)
+        let query = self.queries.remove_answered_query(answer, key.dst)?;
+        self.window.record_read_by_dnsmasq(query.position, now);
+        self.counters.local_answers += u64::from(!query.is_forwarded && !answer.has_error_rcode());
+        Some(query)
     }
 
     /// The interface of the client's TCP connection `key`.
@@ -408,6 +468,11 @@ fn parse_flow(frame: &[u8]) -> Option<(IpPacket, FlowKey)> {
         return None;
     };
     Some((ip, ip.flow_key()?))
+}
+
+/// Whether neither Linux nor dnsmasq would discard the UDP datagram `ip` unread.
+fn would_reach_dnsmasq(frame: &[u8], ip: &IpPacket) -> bool {
+    matches!(ip.payload, Payload::Udp { src_port: 1.., .. }) && ip.has_valid_checksum(frame)
 }
 
 /// The data of the UDP datagram `ip`; empty if `frame` lacks some of it.

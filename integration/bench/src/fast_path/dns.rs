@@ -20,7 +20,7 @@ use crate::peer::program_path;
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
 
-const MIN_RATE_RATIO_TO_DNSMASQ: f64 = 0.8;
+const MIN_RATE_RATIO_TO_DNSMASQ: f64 = 1.0;
 const DNS_PORT: u16 = 53;
 /// The number of different names, all of which are in the cache.
 const CACHED_NAME_COUNT: u16 = 1_000;

@@ -27,6 +27,7 @@ const RESPONSE_FLAG: u8 = 0x80;
 pub fn run(data: &[u8]) {
     let data = data.get(..MAX_MESSAGE_LEN).unwrap_or(data);
     check_client_message(data);
+    check_repeated_answer(data);
 
     let mut traffic = new_filter();
     for frame in [datagram(RESOLVER, QUERY_SOURCE, data), data.to_vec()] {
@@ -73,6 +74,34 @@ fn check_client_message(message: &[u8]) {
     restart_dnsmasq(&mut traffic);
     let may_be_compressed = message.iter().any(|it| *it >= 0xc0);
     assert!(traffic.next_generated_frame(NOW).is_none() || may_be_compressed);
+}
+
+/// If the filter repeats dnsmasq's answer to `message` for another ID, only the ID differs.
+fn check_repeated_answer(message: &[u8]) {
+    let (mut traffic, [high, low, flags, rest @ ..]) = (new_filter(), message) else {
+        return;
+    };
+    let variant = |high: u8, flags: u8| [&[high, *low, flags], rest].concat();
+    let ask = |traffic: &mut DnsTrafficFilter, high| {
+        let frame = datagram(CLIENT, GATEWAY, &variant(high, *flags));
+        traffic.admit_frame_to_dnsmasq(LAN, &frame, NOW)
+    };
+    traffic.set_system_time(1_500);
+    if ask(&mut traffic, *high) != Ok(true) {
+        return;
+    }
+    let answer = variant(*high, flags | RESPONSE_FLAG);
+    if traffic.admit_frame_from_dnsmasq(&datagram(GATEWAY, CLIENT, &answer), NOW)
+        && ask(&mut traffic, !high) == Ok(false)
+    {
+        let (generated, expected) = (
+            traffic.next_generated_frame(NOW),
+            variant(!high, flags | RESPONSE_FLAG),
+        );
+        assert!(
+            matches!(generated, Some(GeneratedFrame::ToClient(it)) if it.get(MESSAGE_OFFSET..) == Some(&expected))
+        );
+    }
 }
 
 fn new_filter() -> DnsTrafficFilter {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use types::{Endpoint, Giid, Host, Instant, PacketSender, SenderSlotQuotas};
 
+use super::recent_answers::CacheVersion;
 use crate::dns_message::Summary;
 
 /// The number of queries that may wait for another server. One address gets a third of them.
@@ -37,6 +38,16 @@ struct PendingQuery {
     /// The server that dnsmasq has asked, until it asks a second one or the query is repeated for that purpose.
     only_asked_server: Option<IpAddr>,
     expires_at: Instant,
+    asked_in: Option<CacheVersion>,
+}
+
+pub(super) struct AnsweredQuery {
+    pub(super) position: u64,
+    pub(super) is_forwarded: bool,
+    pub(super) interface: Giid,
+    pub(super) frame: Vec<u8>,
+    /// `None` if the answer must not be stored, as when it may belong to another query with the same ID.
+    pub(super) asked_in: Option<CacheVersion>,
 }
 
 pub(super) enum ForwardDecision {
@@ -94,7 +105,7 @@ impl PendingQueries {
         &mut self,
         (query, frame): (&Summary, &[u8]),
         (sender, client): (PacketSender, Endpoint),
-        position: u64,
+        (position, asked_in): (u64, Option<CacheVersion>),
         now: Instant,
     ) -> Result<(), Host> {
         let question = self.hasher.hash_one(&query.question);
@@ -118,6 +129,7 @@ impl PendingQueries {
             is_forwarded: false,
             only_asked_server: None,
             expires_at: now + over_limit.map_or(QUERY_TIMEOUT, |_| CACHE_ONLY_QUERY_TIMEOUT),
+            asked_in,
         };
         self.by_question.entry(question).or_default().push(pending);
         Ok(())
@@ -144,21 +156,30 @@ impl PendingQueries {
         ForwardDecision::Allowed(waiting.first().map_or(0, |it| it.position))
     }
 
-    /// Removes the query of `client` that `answer` belongs to. Returns its position, whether it was forwarded, and its
-    /// interface.
+    /// Removes the query of `client` that `answer` belongs to.
     pub(super) fn remove_answered_query(
         &mut self,
         answer: &Summary,
         client: Endpoint,
-    ) -> Option<(u64, bool, Giid)> {
+    ) -> Option<AnsweredQuery> {
         let question = self.hasher.hash_one(&answer.question);
         let Entry::Occupied(mut entry) = self.by_question.entry(question) else {
             return None;
         };
         let is_answered = |it: &PendingQuery| (it.client, it.id) == (client, answer.metadata.id);
-        let first = entry.get().iter().find(|it| is_answered(it))?;
-        let (position, is_forwarded, interface) =
-            (first.position, first.is_forwarded, first.sender.interface);
+        let mut candidates = entry.get_mut().iter_mut().filter(|it| is_answered(it));
+        let first = candidates.next()?;
+        let answered @ AnsweredQuery {
+            position,
+            is_forwarded,
+            ..
+        } = AnsweredQuery {
+            position: first.position,
+            is_forwarded: first.is_forwarded,
+            interface: first.sender.interface,
+            frame: std::mem::take(&mut first.frame),
+            asked_in: first.asked_in.filter(|_| candidates.next().is_none()),
+        };
         // A forwarded query and its retransmissions get one answer. The cache answers each of them.
         let is_done =
             |it: &mut PendingQuery| is_answered(it) && (is_forwarded || it.position == position);
@@ -168,7 +189,7 @@ impl PendingQueries {
         if entry.get().is_empty() {
             entry.remove();
         }
-        Some((position, is_forwarded, interface))
+        Some(answered)
     }
 
     pub(super) fn schedule_repeat_of_all(&mut self) {

@@ -1,3 +1,5 @@
+mod recent_answers;
+
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use hickory_proto::op::Message;

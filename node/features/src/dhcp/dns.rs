@@ -20,7 +20,7 @@ use types::{DropReason, Endpoint, Giid, Instant, MacAddr, Protocol};
 use wire::{Frame, Payload, rewrite};
 
 const DNS_PORT: u16 = 53;
-/// How long the relay may keep its thread from the node's other tasks. Each yield also wakes the other thread.
+/// How long the relay may keep its thread from the forwarder's timers and TCP connections.
 const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 /// How long the answers of a removed server are still accepted. dnsmasq's process for a TCP connection keeps the servers
 /// that it started with, and runs for this time at most.
@@ -83,6 +83,8 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
         loop {
             let now = clock.now();
             self.send_generated(traffic, now);
+            // One wake-up for all frames since the last wait.
+            self.punt.flush();
             let paused_until = traffic.input_paused_until(now);
             let deadlines = [paused_until, traffic.next_repeat_at()];
             let plan = self.plan.get();
@@ -96,7 +98,7 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
                     Some(turned) => returned.push((turned, offload)),
                     None => self
                         .punt
-                        .send_with_nat_session(DNS_FLOW_ORIGIN, frame, offload),
+                        .queue_with_nat_session(DNS_FLOW_ORIGIN, frame, offload),
                 }
             };
             // Cancel safe: a frame is taken only when its branch wins.
@@ -104,6 +106,7 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
                 Ok(()) = self.plan.changed() => self.update_punt_filter(clock.now()),
                 () = clock.wait_until(deadlines.into_iter().flatten().min()) => {}
                 first = self.packets.next(), if paused_until.is_none() => {
+                    traffic.set_system_time(clock.unix_millis());
                     self.deliver_batch(first, traffic, clock.now());
                     self.socket.flush();
                 }
@@ -122,6 +125,7 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
                 }
             }
             if now >= yield_at {
+                self.punt.flush();
                 tokio::task::yield_now().await;
                 yield_at = clock.now() + YIELD_INTERVAL;
             }
@@ -175,7 +179,7 @@ impl DnsmasqPacketRelay {
             match generated {
                 GeneratedFrame::ToClient(frame) => {
                     self.punt
-                        .send_with_nat_session(DNS_FLOW_ORIGIN, &frame, Offload::None);
+                        .queue_with_nat_session(DNS_FLOW_ORIGIN, &frame, Offload::None);
                 }
                 GeneratedFrame::ToDnsmasq(mut frame) => {
                     redirect_to_screen(&mut frame);
