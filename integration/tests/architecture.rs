@@ -58,6 +58,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "fib",
             "neighbor",
             "multicast",
+            "raft-state",
             "runtime",
             "xdp",
             "forwarding-io",

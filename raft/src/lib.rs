@@ -71,6 +71,6 @@ pub use plan::{
     TlsFiles,
 };
 pub use recovery::cluster_generation::{ClusterGenerationStatus, ForceQuorumError};
-pub use replication::changes::{ChangeStream, CommittedUpdate};
+pub use replication::changes::{AppliedBatch, ChangeStream, CommittedUpdate};
 pub use startup::start::{check_tls_identity, quarantined_damaged_store_paths, start_raft_groups};
 pub use store::{BlockedWrite, DiskSpace, StorageHealth};

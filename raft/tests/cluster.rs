@@ -49,11 +49,10 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
         match changes.next().await.unwrap() {
             CommittedUpdate::Snapshot(all) if all.session(SessionId(7)).is_some() => break,
             CommittedUpdate::Snapshot(_) => {}
-            CommittedUpdate::Batch {
-                is_local, sessions, ..
-            } => {
-                assert!(!is_local);
-                assert_eq!(sessions, [put_session(7, 1)]);
+            CommittedUpdate::Batch(batch) => {
+                assert!(!batch.is_local);
+                let sent = raft_state::PackedChanges::from(vec![put_session(7, 1)]);
+                assert!(batch.sessions().eq(sent.iter()));
                 break;
             }
         }

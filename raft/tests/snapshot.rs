@@ -40,7 +40,7 @@ async fn open_sessions(trio: &MemoryCluster, ids: std::ops::Range<u128>) {
     let state = &trio.cluster(B).state;
     let all = usize::try_from(ids.end).unwrap();
     state
-        .queue_for_replication(ids.map(|id| put_session(id, 1)).collect(), vec![])
+        .queue_for_replication(ids.map(|id| put_session(id, 1)).collect::<Vec<_>>(), vec![])
         .unwrap();
     let are_agreed = || state.state().session_count() == all;
     eventually("the sessions are agreed on", are_agreed).await;

@@ -203,11 +203,8 @@ impl SessionTable {
         }
         let session = Session::open(new, now);
         self.uplinks.record_open(&session, now);
-        self.accounting
-            .stats_entry_for(&session)
-            .stats
-            .opened_since_last_take += 1;
-        let slot = self.insert(session, now);
+        self.accounting.add(&session).opened_since_last_take += 1;
+        let slot = self.insert_counted(session, now);
         self.changes.mark_changed(slot.0);
         Ok(slot)
     }
@@ -319,12 +316,17 @@ impl SessionTable {
     }
 
     fn insert(&mut self, session: Session, now: Instant) -> Slot {
+        self.accounting.add(&session);
+        self.insert_counted(session, now)
+    }
+
+    /// Inserts a session that the accounting includes already.
+    fn insert_counted(&mut self, session: Session, now: Instant) -> Slot {
         let forward = self.hash_key(&session.key(Direction::Forward));
         let reverse = self.hash_key(&session.key(Direction::Reverse));
         let id = self.hash_id(session.id());
         let deadline = now + session.effective_idle_timeout(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
-        self.accounting.add(&session);
         if !session.is_onward_leg() {
             self.hosts.add(session.original_key().src.ip, 1);
         }

@@ -1,6 +1,7 @@
 //! The state that all handles share, and injection of frames into the workers.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
 use runtime::{MailboxSender, watch};
@@ -39,6 +40,8 @@ pub(crate) struct DataPlaneContext {
     /// Held for reading while sending session commands to workers, and for writing while moving sessions between
     /// workers.
     pub(crate) reshard_lock: RwLock<()>,
+    /// The number of this node's committed session changes that were not passed to the workers.
+    pub(crate) own_changes_committed: AtomicU64,
 }
 
 impl DataPlaneContext {

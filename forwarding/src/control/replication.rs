@@ -3,12 +3,15 @@
 //! Requests are split into small pieces so that they do not delay packets. A worker handles
 //! commands in order, so a digest includes every change installed before it was requested.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use raft_state::{NameInterner, PackedChange};
 use session::table::{AuditEntry, SessionMismatch};
 use tokio::sync::oneshot;
 use types::{
-    GroupId, Instant, NeighborRecord, SessionChange, SessionRecord, SessionSyncState, ShardSet,
+    ForwardingState, GroupId, Instant, NeighborRecord, PerGroup, SessionChange, SessionRecord,
+    SessionSyncState, ShardSet,
 };
 
 use crate::control::context::DataPlaneContext;
@@ -20,29 +23,46 @@ use crate::worker::neighbor_actor::NeighborMessage;
 
 const MAX_SESSION_REPAIRS_PER_COMMAND: usize = 512;
 
-/// Maximum number of session changes in one worker command, which takes about half a millisecond.
-const MAX_SESSION_CHANGES_PER_COMMAND: usize = 512;
+/// Maximum number of session changes in one worker command, which takes about a quarter of a millisecond. A larger one
+/// would get a memory mapping of its own, with its page faults.
+const MAX_SESSION_CHANGES_PER_COMMAND: usize = 256;
 
 /// Installs replicated state, and audits and repairs the session tables.
 #[derive(Clone, Copy)]
 pub struct ReplicationHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl ReplicationHandle<'_> {
+    /// Decodes and installs the changes of a committed batch, like [`Self::install_session_changes`]. It skips those of an
+    /// epoch in which this node is still active: its workers made them, and would ignore them.
+    pub async fn install_committed_changes(
+        self,
+        changes: &[PackedChange<'_>],
+        committed_at: Instant,
+    ) -> Result<(), Stopped> {
+        let mut others = OtherEpochsChanges {
+            changes: changes.iter(),
+            roles: self.0.epoch_gates.forwarding_states(),
+            names: NameInterner::default(),
+            skipped_count: 0,
+        };
+        self.install_session_changes(&mut others, committed_at)
+            .await?;
+        let committed = &self.0.own_changes_committed;
+        committed.fetch_add(others.skipped_count, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Installs committed session changes in the workers. Waits while their queues are full, since a skipped session
     /// would be lost at takeover. Installation lag is measured from `committed_at`.
     pub async fn install_session_changes(
         self,
-        changes: impl IntoIterator<Item = SessionChange, IntoIter: ExactSizeIterator>,
+        changes: impl IntoIterator<Item = SessionChange>,
         committed_at: Instant,
     ) -> Result<(), Stopped> {
-        let changes = changes.into_iter();
         let install = |changes| Command::InstallSessions(changes, committed_at);
         let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.worker_pool.load_full();
-        // Records are large: each is moved once, into the command that carries it.
-        let room = changes.len().min(MAX_SESSION_CHANGES_PER_COMMAND);
-        let batches = pool.workers.iter().map(|it| (it, Vec::with_capacity(room)));
-        let mut batches: Vec<_> = batches.collect();
+        let mut batches: Vec<_> = pool.workers.iter().map(|it| (it, Vec::new())).collect();
         for change in changes {
             match &change {
                 SessionChange::Put(record) => {
@@ -59,7 +79,10 @@ impl ReplicationHandle<'_> {
             }
             for (worker, batch) in &mut batches {
                 if batch.len() == MAX_SESSION_CHANGES_PER_COMMAND {
-                    let full = std::mem::replace(batch, Vec::with_capacity(room));
+                    let full = std::mem::replace(
+                        batch,
+                        Vec::with_capacity(MAX_SESSION_CHANGES_PER_COMMAND),
+                    );
                     worker.send(install(full)).await?;
                 }
             }
@@ -166,6 +189,29 @@ impl ReplicationHandle<'_> {
             counts.merge(answer.await.map_err(|_| Stopped)?);
         }
         Ok(counts)
+    }
+}
+
+/// Decodes `changes`, except those of an epoch that is active in `roles`.
+struct OtherEpochsChanges<'a> {
+    changes: core::slice::Iter<'a, PackedChange<'a>>,
+    roles: PerGroup<ForwardingState>,
+    names: NameInterner,
+    skipped_count: u64,
+}
+
+impl Iterator for OtherEpochsChanges<'_> {
+    type Item = SessionChange;
+
+    fn next(&mut self) -> Option<SessionChange> {
+        self.changes.find_map(|change| {
+            let (epoch, _) = change.epoch_and_version();
+            if self.roles[change.id().group()] == ForwardingState::Active(epoch) {
+                self.skipped_count += 1;
+                return None;
+            }
+            change.unpack(&mut self.names)
+        })
     }
 }
 

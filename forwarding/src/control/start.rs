@@ -109,6 +109,7 @@ pub fn start_on_devices(
         routing_changes: runtime::watch::Sender::new(()),
         reconfigure_lock: Mutex::new(()),
         reshard_lock: RwLock::new(()),
+        own_changes_committed: 0.into(),
     });
     start_shaper(&context, subsystem);
     Ok(Handle(context))

@@ -30,7 +30,11 @@ impl StatusHandle<'_> {
             sessions_opened: sum(|counters| &counters.sessions_opened),
             sessions_changed_by_reconfig: sum(|counters| &counters.sessions_rerouted_or_ended),
             sessions_to_revalidate: sum(|counters| &counters.sessions_pending_revalidation),
-            replicated_changes_received: sum(|counters| &counters.replicated_changes_received),
+            replicated_changes_received: sum(|counters| &counters.replicated_changes_received)
+                + self
+                    .0
+                    .own_changes_committed
+                    .load(std::sync::atomic::Ordering::Relaxed),
             replicated_sessions_refused: sum(|counters| &counters.replicated_sessions_rejected),
             nat_port_collisions: sum(|counters| &counters.nat_collisions),
             mid_flow_tcp_without_session: sum(|counters| &counters.sessionless_tcp_connections),

@@ -160,6 +160,7 @@ impl WorkerFactory {
             timers: Timers::default(),
             old_session_table_sender: None,
             replication_lags: Vec::new(),
+            queues_first_packets_from: 0,
             stops_when_idle: false,
         };
         let handle = WorkerHandle {

@@ -69,10 +69,10 @@ impl XdpMonitor {
         });
     }
 
-    fn grow_flow_maps(&mut self, capacity: u32) {
+    fn grow_flow_maps(&mut self, capacity: [u32; 2]) {
         let result = self.flows.grow(capacity);
         if let (Err(error), false) = (&result, self.has_failed_to_grow) {
-            tracing::warn!(%error, capacity, "cannot enlarge the fast path's flow maps; retrying");
+            tracing::warn!(%error, ?capacity, "cannot enlarge the fast path's flow maps; retrying");
         }
         self.has_failed_to_grow = result.is_err();
     }

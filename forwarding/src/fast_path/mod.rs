@@ -46,7 +46,8 @@ use receive_mode::AfXdpStatusByIfindex;
 
 /// The number of offloaded flows per session: one for each direction.
 const FLOWS_PER_SESSION: usize = 2;
-/// The flow maps start with capacity for at most this many sessions, and grow to `max-sessions` when half of them exist.
+/// The flow maps start with capacity for at most this many sessions, and grow to `max-sessions` when half of them exist
+/// in their address family.
 const INITIAL_FLOW_MAP_SESSION_CAPACITY: usize = 1 << 15;
 /// The minimum number of sessions for which the flow maps have capacity, because outdated flows stay until they are
 /// swept.
@@ -95,8 +96,8 @@ pub(crate) struct FastPath {
     receive_modes: AfXdpStatusByIfindex,
     /// Whether `attachments` has changed since the next-hop map was last written.
     next_hops_outdated: AtomicBool,
-    /// Whether the number of sessions has reached half of [`INITIAL_FLOW_MAP_SESSION_CAPACITY`], so that the flow maps must grow.
-    needs_full_capacity: AtomicBool,
+    /// For IPv4 and IPv6, whether the flows have reached half of the initial capacity, so that their maps must grow.
+    needs_full_capacity: [AtomicBool; 2],
     /// Wakes the `fast-path` thread.
     pub(crate) monitor_waker: Waker,
 }
@@ -126,7 +127,7 @@ impl FastPath {
             shapers: Mutex::default(),
             receive_modes: AfXdpStatusByIfindex::default(),
             next_hops_outdated: AtomicBool::new(false),
-            needs_full_capacity: AtomicBool::new(false),
+            needs_full_capacity: Default::default(),
             monitor_waker: Waker::new().map_err(LoadError::Mmap)?,
         };
         fast_path.attach(topology, found, fabric);
@@ -196,19 +197,23 @@ impl FastPath {
         }
     }
 
-    /// Requests larger flow maps if the node's number of `sessions` nears their initial capacity. A standby does so
-    /// too, so that the maps are ready at a takeover.
-    pub(crate) fn request_flow_map_growth_if_needed(&self, sessions: usize) {
-        if sessions >= INITIAL_FLOW_MAP_SESSION_CAPACITY / 2
-            && !self.needs_full_capacity.swap(true, Ordering::Relaxed)
-        {
-            self.monitor_waker.wake();
+    /// Requests larger flow maps if the node's number of IPv4 or IPv6 `flows` nears their initial capacity. A standby does
+    /// so too, so that the maps are ready at a takeover.
+    pub(crate) fn request_flow_map_growth_if_needed(&self, flows: [usize; 2]) {
+        for (flows, is_needed) in flows.into_iter().zip(&self.needs_full_capacity) {
+            if flows >= INITIAL_FLOW_MAP_SESSION_CAPACITY * FLOWS_PER_SESSION / 2
+                && !is_needed.swap(true, Ordering::Relaxed)
+            {
+                self.monitor_waker.wake();
+            }
         }
     }
 
-    pub(crate) fn wanted_flow_capacity(&self) -> u32 {
-        let is_full = self.needs_full_capacity.load(Ordering::Relaxed);
-        flow_capacity(&self.attached_for.lock().0, is_full)
+    /// The capacities that the IPv4 and IPv6 flow maps should have.
+    pub(crate) fn wanted_flow_capacity(&self) -> [u32; 2] {
+        let topology = &self.attached_for.lock().0;
+        let needs = self.needs_full_capacity.each_ref();
+        needs.map(|is_full| flow_capacity(topology, is_full.load(Ordering::Relaxed)))
     }
 
     /// Reattaches a TC program that another process has removed.

@@ -1,12 +1,13 @@
 //! Events that the data plane sends to the node.
 
-use types::{Epoch, GroupId, Instant, NeighborRecord, SessionChange};
+use raft_state::PackedChanges;
+use types::{Epoch, GroupId, Instant, NeighborRecord};
 
 /// An event for session replication or the failover timeline. Changes are batched, so a burst takes few messages.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
     /// Sessions that this node opened, changed or ended while active. Retried until the receiver accepts the event.
-    Sessions(Vec<SessionChange>),
+    Sessions(PackedChanges),
     /// Neighbours that this node learned while active. Retried until the receiver accepts the event.
     Neighbors(Vec<NeighborRecord>),
     /// The first packet of a new epoch was transmitted.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raft_state::PackedChanges;
 use session::Translation;
 use session::table::{InstallOutcome, RepairOutcome, SessionMismatch, Slot};
 use types::{DropReason, GroupId, SessionChange, SessionTableDigest};
@@ -176,7 +177,7 @@ impl Shard {
     /// unchanged; later changes coalesce in the table until it is accepted.
     pub fn publish_session_changes(
         &mut self,
-        offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
+        offer: impl FnMut(PackedChanges) -> Result<(), PackedChanges>,
     ) {
         let (replication, table) = (&mut self.state.replication, &mut self.state.sessions.table);
         if !replication.publish(table, self.env.topology.plan.node, offer) {

@@ -1,9 +1,12 @@
-//! Batches a shard's session changes for replication and retries refused batches.
+//! Encodes a shard's session changes for replication and retries refused batches.
 
+use raft_state::PackedChanges;
 use session::table::{OwnerAndEpoch, SessionTable};
 use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
 pub(crate) const MAX_BATCH_CHANGES: usize = 1024;
+/// The number of changes taken from the table at a time, which stay in the CPU cache until they are encoded.
+const CHANGES_PER_STEP: usize = 32;
 
 /// The outbound replication state of one shard.
 #[derive(Debug, Default)]
@@ -11,7 +14,9 @@ pub(crate) struct Replication {
     /// For each redundancy group, the last epoch in which this node was active. Session changes are stamped with it.
     last_epochs: PerGroup<Option<Epoch>>,
     /// A batch of session changes that the event queue refused, and that must be retried.
-    unsent: Vec<SessionChange>,
+    unsent: PackedChanges,
+    /// A reusable buffer for the changes of one step; otherwise empty.
+    taken: Vec<SessionChange>,
 }
 
 impl Replication {
@@ -25,16 +30,21 @@ impl Replication {
         &mut self,
         table: &mut SessionTable,
         owner: NodeId,
-        offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
+        offer: impl FnOnce(PackedChanges) -> Result<(), PackedChanges>,
     ) -> bool {
         if self.unsent.is_empty() && self.has_ever_been_active() {
             let stamps = PerGroup::from_fn(|group| OwnerAndEpoch {
                 owner,
                 epoch: self.last_epochs[group].unwrap_or(Epoch::NONE),
             });
-            self.unsent =
-                Vec::with_capacity(table.unpublished_change_count().min(MAX_BATCH_CHANGES));
-            table.take_changes(&stamps, MAX_BATCH_CHANGES, &mut self.unsent);
+            let count = table.unpublished_change_count().min(MAX_BATCH_CHANGES);
+            self.unsent = PackedChanges::with_capacity(count);
+            while self.unsent.len() < MAX_BATCH_CHANGES
+                && table.take_changes(&stamps, CHANGES_PER_STEP, &mut self.taken) > 0
+            {
+                self.taken.iter().for_each(|it| self.unsent.push(it));
+                self.taken.clear();
+            }
         }
         if !self.unsent.is_empty()
             && let Err(refused) = offer(std::mem::take(&mut self.unsent))

@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_queue::ArrayQueue;
+use raft_state::PackedChanges;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use session::table::SessionTable;
 use tokio::sync::oneshot;
@@ -59,7 +60,7 @@ const MIN_NEW_SESSIONS_PER_ITERATION: usize = 16;
 /// dropped frames within [`RX_PRIORITY_TIME_AFTER_DROPS`].
 const NEW_SESSION_BUDGET_AFTER_RX_DROPS: usize = 4;
 const RX_PRIORITY_TIME_AFTER_DROPS: Duration = Duration::from_secs(2);
-/// The maximum number of commands per iteration. Installing 512 sessions takes about half a millisecond.
+/// The maximum number of commands per iteration. Installing 256 sessions takes about a quarter of a millisecond.
 const COMMANDS_PER_ITERATION: usize = 4;
 /// The maximum number of samples of the delay from Raft commit to session installation that a worker keeps between two
 /// table reports, which are one second apart.
@@ -88,6 +89,8 @@ pub(crate) struct Worker {
     pub(crate) old_session_table_sender: Option<oneshot::Sender<SessionTable>>,
     /// The delay from commit to installation, for each batch since the last report.
     pub(crate) replication_lags: Vec<Duration>,
+    /// The number of opened sessions from which this iteration queues first packets, if frames are waiting.
+    pub(crate) queues_first_packets_from: u64,
     /// Whether the worker is surplus after resharding, and stops once it is idle.
     pub(crate) stops_when_idle: bool,
 }
@@ -114,6 +117,7 @@ impl Worker {
         tracker.poll_fast_path(&self.epoch_fences, &self.io.shared, &self.clock);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
+        let opened_before = self.io.counters.sessions_opened.get();
         let mut frames = self.process_inbox_items();
         for device in 0..self.io.ports.devices.len() {
             frames += self.process_rx_batch(device);
@@ -121,16 +125,21 @@ impl Worker {
         // The other workers need not wait for this one's session setups and system calls.
         self.io.wake_receivers_of_hand_overs();
         let newly_queued = self.shard.queued_first_packets().saturating_sub(before);
-        let left = BATCH_SIZE.saturating_sub(frames.saturating_sub(newly_queued));
+        let opened = self.io.counters.sessions_opened.get() - opened_before;
+        let opened = usize::try_from(opened).unwrap_or(usize::MAX);
+        let left = BATCH_SIZE.saturating_sub(frames.saturating_sub(newly_queued + opened));
         busy |= frames > 0;
         // Receiving has priority: kernel drops hit every host, while the first-packet queues drop only the flooding
         // host's packets.
         let is_overrun = frames >= BATCH_SIZE && now < self.timers.throttle_new_sessions_until;
-        busy |= self.process_queued_first_packets(if is_overrun {
+        let budget = if is_overrun {
             NEW_SESSION_BUDGET_AFTER_RX_DROPS
         } else {
             left.max(MIN_NEW_SESSIONS_PER_ITERATION)
-        });
+        };
+        busy |= self.process_queued_first_packets(budget.saturating_sub(opened));
+        // A queued packet is decided twice, so the next iteration opens as many at once as this one could afford.
+        self.queues_first_packets_from = self.io.counters.sessions_opened.get() + budget as u64;
         busy |= self.migrate_sessions();
         busy |= self.shard.revalidate_next_batch(&mut self.io);
         busy |= self.run_timers(now, busy);
@@ -159,6 +168,14 @@ impl Worker {
         self.io.ports.roles = context.roles;
         self.shard.start_batch(context, &mut self.io);
         now
+    }
+
+    /// Decides whether the next frame is queued if it is a first packet. `waiting` frames arrived together with it.
+    fn update_overload(&mut self, waiting: usize) {
+        let is_budget_spent =
+            self.io.counters.sessions_opened.get() >= self.queues_first_packets_from;
+        self.shard
+            .set_overloaded(waiting >= BATCH_SIZE && is_budget_spent);
     }
 
     fn process_commands(&mut self) -> bool {
@@ -239,7 +256,6 @@ impl Worker {
             return 0;
         }
         self.refresh_batch_context();
-        self.shard.set_overloaded(waiting >= BATCH_SIZE);
         // Taking the items together moves the queue's cache lines to this CPU once, instead of once per item.
         let mut items = std::mem::take(&mut self.inbox_batch);
         let queued = std::iter::from_fn(|| self.hand_over_queue.pop());
@@ -250,6 +266,7 @@ impl Worker {
         for handed_over in items.drain(..) {
             // The sender may already use a new plan, which is then pending in this worker's command queue.
             self.process_commands();
+            self.update_overload(waiting);
             match handed_over {
                 InboxItem::Frame(interface, input) => {
                     self.process_queued_frame(interface, input, waiting);
@@ -318,13 +335,13 @@ impl Worker {
             return 0;
         }
         self.refresh_batch_context();
-        self.shard.set_overloaded(count >= BATCH_SIZE);
         // Only the first frame's delay is known. The others arrived shortly after it.
         if let Some(waited) = self.rx_batch.queue_delay() {
             self.io.counters.record_queue_wait(count, waited);
         }
         self.shard.prefetch(self.rx_batch.frames());
         for index in 0..count {
+            self.update_overload(count);
             let vlan = self.rx_batch.vlan(index);
             let Some((frame, offload)) = self.rx_batch.frame(index) else {
                 break;
@@ -390,16 +407,18 @@ impl Worker {
             more = self.shard.expire_sessions_and_frames(&mut self.io);
             self.timers.schedule_expiry(now, more);
             if let Some(fast_path) = self.io.shared.fast_path() {
-                fast_path.request_flow_map_growth_if_needed(
-                    self.shard.table().len() * self.io.worker_inboxes.len(),
+                let (flows, workers) = (
+                    self.shard.table().flows_per_family(),
+                    self.io.worker_inboxes.len(),
                 );
+                fast_path.request_flow_map_growth_if_needed(flows.map(|it| it * workers));
             }
         }
         if self.shard.has_unpublished_changes() && now >= self.timers.next_replication {
             let offer = |changes| match self.events.try_send(Event::Sessions(changes)) {
                 Ok(()) => Ok(()),
                 Err(Event::Sessions(refused)) => Err(refused),
-                Err(_) => Err(Vec::new()),
+                Err(_) => Err(PackedChanges::default()),
             };
             self.shard.publish_session_changes(offer);
             self.timers.next_replication = now + REPLICATION_INTERVAL;

@@ -210,7 +210,7 @@ fn changes_refused_by_replication_are_retried_before_newer_ones() {
     let (mut bench, external) = active_with_session();
     let mut refused = Vec::new();
     bench.shards[0].publish_session_changes(|changes| {
-        refused.clone_from(&changes);
+        refused = changes.unpack().collect();
         Err(changes)
     });
     assert_eq!(refused.len(), 1);

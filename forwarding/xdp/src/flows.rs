@@ -17,8 +17,9 @@ use crate::layout::{
 use crate::reports::{ReportRing, SynAckPath};
 use crate::syscall::test_run_with_in_place_data;
 
-/// Pending map changes are written without waiting for a flush once there are this many.
-const WRITE_BATCH_SIZE: usize = 64;
+/// Pending map changes are written without waiting for a flush once there are this many. A large table takes a system
+/// call for each of its 16 maps.
+const WRITE_BATCH_SIZE: usize = 512;
 
 /// The minimum number of flows to evict with one run of `evict_program`, which is expensive before Linux
 /// 5.16. Fewer are evicted one by one.
@@ -65,11 +66,11 @@ impl FlowMapWriter {
         }
     }
 
-    /// Enlarges the maps to `capacity` flows per address family. Forwarding and the other writers continue meanwhile.
-    /// This blocks for tens of milliseconds or more, and only one thread may call it.
-    pub fn grow(&self, capacity: u32) -> io::Result<()> {
-        self.ipv4.table.grow(capacity)?;
-        self.ipv6.table.grow(capacity)
+    /// Enlarges the maps to these numbers of flows. Forwarding and the other writers continue meanwhile. This blocks for
+    /// tens of milliseconds or more, and only one thread may call it.
+    pub fn grow(&self, [ipv4, ipv6]: [u32; 2]) -> io::Result<()> {
+        self.ipv4.table.grow(ipv4)?;
+        self.ipv6.table.grow(ipv6)
     }
 
     /// Adds or replaces `flow`, so that the fast path forwards its packets.

@@ -11,14 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_state::{
     ClusterGeneration, ClusterState, ControlCommand, ControlOutcome, ControlState,
-    ForcedQuorumReason, Incarnation, VersionedEncoding,
+    ForcedQuorumReason, Incarnation, PackedChanges, VersionedEncoding,
 };
 use runtime::watch;
 use tokio::sync::{mpsc, oneshot};
-use types::{
-    Epoch, Instant, MembershipVersion, NeighborRecord, NodeId, SessionChange, SessionId,
-    ShardDigest,
-};
+use types::{Epoch, Instant, MembershipVersion, NeighborRecord, NodeId, SessionId, ShardDigest};
 
 use crate::consensus::propose::{ProposalQueue, Proposer};
 use crate::consensus::slot::CurrentRaftInstance;
@@ -229,10 +226,10 @@ impl StateGroupHandle {
     /// wait, and rejected when the queue is full. A rejected session is published again with its next change.
     pub fn queue_for_replication(
         &self,
-        sessions: Vec<SessionChange>,
+        sessions: impl Into<PackedChanges>,
         neighbors: Vec<NeighborRecord>,
     ) -> Result<(), ChangeQueueFull> {
-        self.pending_changes.add(sessions, neighbors)
+        self.pending_changes.add(&sessions.into(), neighbors)
     }
 
     /// The number of queued changes that wait to be proposed.

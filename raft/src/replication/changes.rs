@@ -7,17 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use raft_state::{Batch, Checksum, ClusterState, NameInterner, StateCommand, StateOutcome};
+use raft_state::{Batch, Checksum, ClusterState, PackedChange, StateCommand, StateOutcome};
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc};
-use types::{Instant, NeighborRecord, NodeId, SessionChange};
+use types::{Instant, NeighborRecord, NodeId};
 
 use super::checksums::ChecksumHistory;
 use crate::group::InMemoryStateGroup;
 use crate::store::{AppliedState, StateObserver};
-
-/// The capacity that a consumer's buffer keeps between batches: about 2 MiB.
-const MAX_RECYCLED_CHANGES: usize = 8_192;
 
 /// One committed update of the state group: a full snapshot, or a batch of changes.
 #[derive(Clone, Debug)]
@@ -28,18 +25,7 @@ pub enum CommittedUpdate {
     /// missing here only after a comparison through [`ChangeStream::drain_updates_and_read_state`].
     Snapshot(Arc<ClusterState>),
     /// A batch of changes proposed by one node.
-    Batch {
-        /// The node that proposed the batch.
-        proposer: NodeId,
-        /// Whether the local node proposed the batch, in which case its tables already have the changes.
-        is_local: bool,
-        /// The session changes, without those that were stale when applied.
-        sessions: Vec<SessionChange>,
-        /// The neighbour entries that the proposer has resolved.
-        neighbors: Vec<NeighborRecord>,
-        /// The time at which this member applied the batch.
-        applied_at: Instant,
-    },
+    Batch(AppliedBatch),
 }
 
 impl CommittedUpdate {
@@ -47,11 +33,11 @@ impl CommittedUpdate {
     pub fn len(&self) -> usize {
         match self {
             Self::Snapshot(state) => state.session_count() + state.neighbors().count(),
-            Self::Batch {
-                sessions,
-                neighbors,
+            Self::Batch(AppliedBatch {
+                batch,
+                stale_indexes,
                 ..
-            } => sessions.len() + neighbors.len(),
+            }) => batch.sessions.len() - stale_indexes.len() + batch.neighbors.len(),
         }
     }
 
@@ -64,44 +50,36 @@ impl CommittedUpdate {
 /// One consumer's ordered stream of committed state group updates.
 #[derive(Debug)]
 pub struct ChangeStream {
-    local_id: NodeId,
     queue: mpsc::Receiver<AppliedBatch>,
-    names: NameInterner,
-    /// An empty vector for the session changes of the next batch.
-    buffer: Vec<SessionChange>,
     lag: Arc<ConsumerLagFlag>,
     applied: Arc<AppliedState<InMemoryStateGroup>>,
 }
 
-/// A batch that was applied to the state. The consumer unpacks it, to keep that work off the Raft thread.
-#[derive(Debug)]
-struct AppliedBatch {
+/// A batch that was applied to the state. The consumer decodes only the changes that it needs, off the Raft thread.
+#[derive(Clone, Debug)]
+pub struct AppliedBatch {
     batch: Arc<Batch>,
     /// The indexes of the changes that were stale when applied; almost always empty.
     stale_indexes: Vec<u32>,
-    applied_at: Instant,
+    /// Whether the local node proposed the batch.
+    pub is_local: bool,
+    /// The time at which this member applied the batch.
+    pub applied_at: Instant,
 }
 
 impl AppliedBatch {
-    fn unpack(
-        self,
-        local_id: NodeId,
-        names: &mut NameInterner,
-        mut sessions: Vec<SessionChange>,
-    ) -> CommittedUpdate {
-        let batch = self.batch;
-        let is_stale = |index: u32| self.stale_indexes.binary_search(&index).is_ok();
-        let changes = (0..).zip(batch.sessions.iter());
-        let current = changes.filter(|(index, _)| !is_stale(*index));
-        sessions.reserve(batch.sessions.len());
-        sessions.extend(current.filter_map(|(_, change)| change.unpack(names)));
-        CommittedUpdate::Batch {
-            proposer: batch.proposer,
-            is_local: batch.proposer == local_id,
-            sessions,
-            neighbors: batch.neighbors.clone(),
-            applied_at: self.applied_at,
-        }
+    /// The session changes, without those that were stale when applied.
+    pub fn sessions(&self) -> impl Iterator<Item = PackedChange<'_>> {
+        let changes = (0..).zip(self.batch.sessions.iter());
+        changes.filter_map(|(index, change)| {
+            let is_stale = self.stale_indexes.binary_search(&index).is_ok();
+            (!is_stale).then_some(change)
+        })
+    }
+
+    /// The neighbour entries that the proposer has resolved.
+    pub fn neighbors(&self) -> &[NeighborRecord] {
+        &self.batch.neighbors
     }
 }
 
@@ -123,23 +101,16 @@ impl ChangeStream {
         query: impl FnOnce(&ClusterState, u64) -> T,
     ) -> Option<(Vec<CommittedUpdate>, T)> {
         // Updates are queued under the state lock, so none can arrive between draining and querying.
-        let (waiting, result) = self.applied.with_state_and_index(|state, index| {
+        self.applied.with_state_and_index(|state, index| {
             if self.lag.is_behind.load(Ordering::Acquire) {
                 return None;
             }
-            let waiting: Vec<_> = std::iter::from_fn(|| self.queue.try_recv().ok()).collect();
-            Some((waiting, query(state, index)))
-        })?;
-        let unpack = |batch: AppliedBatch| batch.unpack(self.local_id, &mut self.names, Vec::new());
-        Some((waiting.into_iter().map(unpack).collect(), result))
-    }
-
-    /// Lets the next batch reuse the allocation of `sessions`. A large batch would otherwise get a new memory mapping,
-    /// with its page faults and TLB flushes.
-    pub fn recycle(&mut self, mut sessions: Vec<SessionChange>) {
-        sessions.clear();
-        sessions.shrink_to(MAX_RECYCLED_CHANGES);
-        self.buffer = sessions;
+            let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
+            Some((
+                waiting.map(CommittedUpdate::Batch).collect(),
+                query(state, index),
+            ))
+        })
     }
 
     /// The next update; `None` once the group has stopped permanently. Cancel safe.
@@ -155,10 +126,7 @@ impl ChangeStream {
             tokio::select! {
                 biased;
                 () = self.lag.notify.notified() => {}
-                next = self.queue.recv() => {
-                    let buffer = std::mem::take(&mut self.buffer);
-                    return Some(next?.unpack(self.local_id, &mut self.names, buffer));
-                }
+                next = self.queue.recv() => return next.map(CommittedUpdate::Batch),
             }
         }
     }
@@ -226,10 +194,7 @@ impl ChangeBroadcaster {
             lag: Arc::clone(&lag),
         });
         ChangeStream {
-            local_id: self.local_id,
             queue: receiver,
-            names: NameInterner::default(),
-            buffer: Vec::new(),
             lag,
             applied: Arc::clone(&self.applied),
         }
@@ -262,6 +227,7 @@ impl StateObserver<InMemoryStateGroup> for ChangeBroadcaster {
             permit.send(AppliedBatch {
                 batch: Arc::clone(batch),
                 stale_indexes: stale.clone(),
+                is_local: batch.proposer == self.local_id,
                 applied_at: self.clock.now(),
             });
         }
@@ -315,10 +281,10 @@ mod tests {
         apply_empty_batch(&hub, 1);
         assert!(matches!(
             changes.next().await,
-            Some(CommittedUpdate::Batch {
+            Some(CommittedUpdate::Batch(AppliedBatch {
                 is_local: false,
                 ..
-            })
+            }))
         ));
     }
 
@@ -335,9 +301,7 @@ mod tests {
         apply_empty_batch(&hub, 1);
         tokio::time::advance(std::time::Duration::from_millis(300)).await;
         let late = changes.next().await;
-        assert!(
-            matches!(late, Some(CommittedUpdate::Batch { applied_at, .. }) if applied_at == then)
-        );
+        assert!(matches!(late, Some(CommittedUpdate::Batch(batch)) if batch.applied_at == then));
     }
 
     #[test]
@@ -399,7 +363,7 @@ mod tests {
         apply_empty_batch(&hub, 4);
         assert!(matches!(
             changes.next().await,
-            Some(CommittedUpdate::Batch { is_local: true, .. })
+            Some(CommittedUpdate::Batch(AppliedBatch { is_local: true, .. }))
         ));
         drop(hub);
         assert!(changes.next().await.is_none());

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 
 use ahash::RandomState;
 use parking_lot::Mutex;
+use raft_state::{OwnedPackedChange, PackedChange, PackedChanges};
 use tokio::sync::Notify;
 use types::{Epoch, Giid, NeighborRecord, SessionChange, SessionId};
 
@@ -30,7 +31,7 @@ pub(crate) struct PendingChanges {
 #[derive(Debug, Default)]
 struct ChangeQueue {
     /// The latest change of each queued session, in the order in which the sessions were first queued.
-    sessions: VecDeque<SessionChange>,
+    sessions: VecDeque<OwnedPackedChange>,
     /// The queue position of each queued session, counted from the first change ever queued. A hash map is safe here:
     /// nodes, not clients, generate the partly random IDs, and iteration order is never used.
     positions: HashMap<SessionId, u64, RandomState>,
@@ -56,32 +57,46 @@ struct ChangeQueue {
 impl ChangeQueue {
     /// Queues `change`, or merges it with its session's queued change. Returns `false` if the session is not queued and
     /// the queue is `full`.
-    fn add(&mut self, change: SessionChange, full: bool) -> bool {
+    fn add(&mut self, change: PackedChange<'_>, full: bool) -> bool {
         let next = self.dequeued_count + self.sessions.len() as u64;
         match self.positions.entry(change.id()) {
             Entry::Vacant(_) if full => return false,
             Entry::Vacant(entry) => {
                 entry.insert(next);
-                self.sessions.push_back(change);
+                self.sessions.push_back(change.into());
             }
             Entry::Occupied(entry) => {
                 let ahead = usize::try_from(entry.get() - self.dequeued_count).ok();
                 let known = ahead.and_then(|ahead| self.sessions.get_mut(ahead));
                 if let Some(known) = known
-                    && change.epoch_and_version() > known.epoch_and_version()
+                    && change.epoch_and_version() > known.as_packed().epoch_and_version()
                 {
-                    *known = change;
+                    *known = change.into();
                 }
             }
         }
         true
     }
 
-    fn record_session_removal(&mut self, change: &SessionChange) {
-        if matches!(change, SessionChange::Remove { .. }) {
-            self.tombstones
-                .insert(change.id(), change.epoch_and_version());
+    /// Moves the `count` oldest new changes to `batch`.
+    fn take_new_changes(&mut self, count: usize, batch: &mut PackedChanges) {
+        let takes_all = count == self.sessions.len();
+        for change in self.sessions.iter().take(count) {
+            let change = change.as_packed();
+            batch.push_packed(change);
+            if !takes_all {
+                self.positions.remove(&change.id());
+            }
+            if !change.is_live_session() {
+                self.tombstones
+                    .insert(change.id(), change.epoch_and_version());
+            }
         }
+        if takes_all {
+            self.positions.clear();
+        }
+        self.sessions.drain(..count);
+        self.dequeued_count += count as u64;
     }
 
     fn len(&self) -> usize {
@@ -101,12 +116,12 @@ impl PendingChanges {
     /// Queues as many changes as fit. The error counts the rejected ones.
     pub(crate) fn add(
         &self,
-        sessions: Vec<SessionChange>,
+        sessions: &PackedChanges,
         neighbors: Vec<NeighborRecord>,
     ) -> Result<(), ChangeQueueFull> {
         let mut refused_count = 0;
         let mut queue = self.queue.lock();
-        for change in sessions {
+        for change in sessions.iter() {
             let full = queue.len() >= self.limit;
             refused_count += usize::from(!queue.add(change, full));
         }
@@ -157,15 +172,8 @@ impl PendingChanges {
         queue.len() == 0 && queue.republish_backlog.is_empty()
     }
 
-    /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours. The changes are returned in
-    /// the allocation of `buffer`.
-    pub(crate) fn take_batch(
-        &self,
-        limit: usize,
-        buffer: Vec<SessionChange>,
-    ) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
-        let mut sessions = buffer;
-        sessions.clear();
+    /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours.
+    pub(crate) fn take_batch(&self, limit: usize) -> (PackedChanges, Vec<NeighborRecord>) {
         let mut queue = self.queue.lock();
         if queue.republish_backlog.is_empty() && queue.expected_backlog == 0 {
             queue.tombstones.clear();
@@ -174,24 +182,23 @@ impl PendingChanges {
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
         let kept_free = (limit / RESEND_SHARE_OF_BATCH_DIVISOR).min(queue.republish_backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
-        sessions.extend(queue.sessions.drain(..count));
-        for change in &sessions {
-            queue.positions.remove(&change.id());
-            queue.record_session_removal(change);
-        }
-        queue.dequeued_count += count as u64;
-        let new_changes = sessions.len();
+        let mut sessions = PackedChanges::with_capacity(count);
+        queue.take_new_changes(count, &mut sessions);
         while sessions.len() < limit
             && let Some(change) = queue.republish_backlog.pop_front()
         {
             let tombstone = queue.tombstones.get(&change.id());
             // The removal itself must pass, because only an earlier generation may have received it.
             if tombstone.is_none_or(|tombstone| change.epoch_and_version() >= *tombstone) {
-                queue.record_session_removal(&change);
-                sessions.push(change);
+                if matches!(change, SessionChange::Remove { .. }) {
+                    queue
+                        .tombstones
+                        .insert(change.id(), change.epoch_and_version());
+                }
+                sessions.push(&change);
             }
         }
-        queue.backlog_in_flight = sessions.len() - new_changes;
+        queue.backlog_in_flight = sessions.len() - count;
         (sessions, neighbors)
     }
 
@@ -241,22 +248,53 @@ mod tests {
         }
     }
 
+    fn add(
+        pending: &PendingChanges,
+        sessions: Vec<SessionChange>,
+        neighbors: Vec<NeighborRecord>,
+    ) -> Result<(), ChangeQueueFull> {
+        pending.add(&sessions.into(), neighbors)
+    }
+
+    fn take_batch(
+        pending: &PendingChanges,
+        limit: usize,
+    ) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
+        let (sessions, neighbors) = pending.take_batch(limit);
+        (sessions.unpack().collect(), neighbors)
+    }
+
+    #[test]
+    fn session_that_changes_after_its_batch_was_taken_is_queued_again() {
+        // The first batch empties the queue, or leaves one change in it.
+        for limit in [2, 1] {
+            let pending = PendingChanges::new(10);
+            let both = |version| vec![session_removal(1, version), session_removal(2, version)];
+            add(&pending, both(1), vec![]).unwrap();
+            assert_eq!(take_batch(&pending, limit).0, both(1)[..limit]);
+            add(&pending, both(2), vec![]).unwrap();
+            let mut next = take_batch(&pending, 10).0;
+            next.sort_by_key(SessionChange::id);
+            assert_eq!(next, both(2));
+        }
+    }
+
     #[test]
     fn changes_of_one_session_coalesce_to_the_newest_and_keep_their_queue_position() {
         let pending = PendingChanges::new(10);
-        pending
-            .add(
-                vec![
-                    session_removal(1, 1),
-                    session_removal(2, 1),
-                    session_removal(1, 3),
-                    session_removal(1, 2),
-                ],
-                vec![],
-            )
-            .unwrap();
+        add(
+            &pending,
+            vec![
+                session_removal(1, 1),
+                session_removal(2, 1),
+                session_removal(1, 3),
+                session_removal(1, 2),
+            ],
+            vec![],
+        )
+        .unwrap();
         assert_eq!(
-            pending.take_batch(10, Vec::new()).0,
+            take_batch(&pending, 10).0,
             [session_removal(1, 3), session_removal(2, 1)]
         );
         assert_eq!(pending.len(), 0);
@@ -265,7 +303,8 @@ mod tests {
     #[test]
     fn full_queue_rejects_new_sessions_but_updates_queued_ones() {
         let pending = PendingChanges::new(2);
-        let refused = pending.add(
+        let refused = add(
+            &pending,
             vec![
                 session_removal(1, 1),
                 session_removal(2, 1),
@@ -282,8 +321,8 @@ mod tests {
             })
         );
         assert_eq!(pending.refused_change_count(), 1);
-        assert_eq!(pending.take_batch(1, Vec::new()).0, [session_removal(1, 1)]);
-        assert_eq!(pending.take_batch(1, Vec::new()).0, [session_removal(2, 2)]);
+        assert_eq!(take_batch(&pending, 1).0, [session_removal(1, 1)]);
+        assert_eq!(take_batch(&pending, 1).0, [session_removal(2, 2)]);
     }
 
     #[test]
@@ -294,14 +333,12 @@ mod tests {
             mac: types::MacAddr([2, 0, 0, 0, 0, last]),
         };
         let pending = PendingChanges::new(4);
-        pending
-            .add(vec![session_removal(1, 2)], vec![neighbor(2)])
-            .unwrap();
+        add(&pending, vec![session_removal(1, 2)], vec![neighbor(2)]).unwrap();
         pending.requeue(
             vec![session_removal(1, 1), session_removal(3, 1)],
             vec![neighbor(1)],
         );
-        let (sessions, neighbors) = pending.take_batch(4, Vec::new());
+        let (sessions, neighbors) = take_batch(&pending, 4);
         assert_eq!(sessions, [session_removal(1, 2), session_removal(3, 1)]);
         assert_eq!(neighbors, [neighbor(2)]);
         assert!(pending.is_empty());
@@ -311,24 +348,27 @@ mod tests {
     fn republished_changes_are_sent_after_new_changes() {
         let pending = PendingChanges::new(2);
         pending.requeue(vec![session_removal(7, 1), session_removal(8, 1)], vec![]);
-        pending.add(vec![session_removal(1, 1)], vec![]).unwrap();
+        add(&pending, vec![session_removal(1, 1)], vec![]).unwrap();
         assert_eq!(
-            pending.take_batch(2, Vec::new()).0,
+            take_batch(&pending, 2).0,
             [session_removal(1, 1), session_removal(7, 1)]
         );
-        assert_eq!(pending.take_batch(2, Vec::new()).0, [session_removal(8, 1)]);
+        assert_eq!(take_batch(&pending, 2).0, [session_removal(8, 1)]);
     }
 
     #[test]
     fn republished_change_older_than_a_sent_session_removal_is_dropped() {
         let pending = PendingChanges::new(100);
         pending.requeue((1..20).map(|id| session_removal(id, 1)).collect(), vec![]);
-        pending
-            .add(vec![session_removal(15, 2), session_removal(16, 0)], vec![])
-            .unwrap();
+        add(
+            &pending,
+            vec![session_removal(15, 2), session_removal(16, 0)],
+            vec![],
+        )
+        .unwrap();
         let mut sent = Vec::new();
         while !pending.is_empty() {
-            sent.extend(pending.take_batch(8, Vec::new()).0);
+            sent.extend(take_batch(&pending, 8).0);
         }
         assert!(sent.contains(&session_removal(15, 2)) && !sent.contains(&session_removal(15, 1)));
         assert!(sent.contains(&session_removal(16, 1)), "it is newer");
@@ -339,27 +379,18 @@ mod tests {
     #[test]
     fn removal_in_the_last_batch_suppresses_older_requeued_changes() {
         let pending = PendingChanges::new(100);
-        pending.add(vec![session_removal(15, 2)], vec![]).unwrap();
-        assert_eq!(
-            pending.take_batch(8, Vec::new()).0,
-            [session_removal(15, 2)]
-        );
+        add(&pending, vec![session_removal(15, 2)], vec![]).unwrap();
+        assert_eq!(take_batch(&pending, 8).0, [session_removal(15, 2)]);
         pending.set_expected_resend_backlog(2);
         pending.requeue(vec![session_removal(15, 1), session_removal(16, 1)], vec![]);
         pending.set_expected_resend_backlog(0);
-        assert_eq!(
-            pending.take_batch(8, Vec::new()).0,
-            [session_removal(16, 1)]
-        );
+        assert_eq!(take_batch(&pending, 8).0, [session_removal(16, 1)]);
         assert_eq!((pending.changes_awaiting_resend(), pending.len()), (1, 0));
         pending.mark_batch_committed();
         assert_eq!(pending.changes_awaiting_resend(), 0);
         // The removal itself is sent again, because the new generation never received it.
         pending.requeue(vec![session_removal(15, 2)], vec![]);
-        assert_eq!(
-            pending.take_batch(8, Vec::new()).0,
-            [session_removal(15, 2)]
-        );
+        assert_eq!(take_batch(&pending, 8).0, [session_removal(15, 2)]);
     }
 
     #[test]
@@ -368,10 +399,10 @@ mod tests {
         let many =
             |ids: core::ops::Range<u128>| ids.map(|id| session_removal(id, 1)).collect::<Vec<_>>();
         pending.requeue(many(1_000..1_004), vec![]);
-        pending.add(many(0..40), vec![]).unwrap();
+        add(&pending, many(0..40), vec![]).unwrap();
         let mut batches = 0;
         while pending.changes_awaiting_resend() > 0 {
-            let (sessions, _) = pending.take_batch(16, Vec::new());
+            let (sessions, _) = take_batch(&pending, 16);
             assert_eq!(sessions.len(), 16);
             pending.mark_batch_committed();
             batches += 1;

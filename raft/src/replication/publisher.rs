@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_state::{Batch, Incarnation, NameInterner, PackedChanges, StateCommand};
+use raft_state::{Batch, Incarnation, StateCommand};
 
 use super::changes::ChangeBroadcaster;
 use super::pending::PendingChanges;
@@ -45,8 +45,6 @@ impl BatchPublisher {
         let mut unapplied = UnappliedBatches::default();
         let mut sequence = 0;
         let mut logged_alone = 0;
-        // A large batch would otherwise get a new memory mapping, with its page faults and TLB flushes.
-        let mut buffer = Vec::new();
         loop {
             self.wait_for_changes(&mut unapplied).await;
             if self.pending_changes.len() < local.limits.max_changes_per_batch {
@@ -59,11 +57,7 @@ impl BatchPublisher {
                 } else {
                     1
                 };
-            let (changes, neighbors) = self.pending_changes.take_batch(max_changes, buffer);
-            buffer = changes;
-            let sessions: PackedChanges = buffer.iter().collect();
-            buffer.clear();
-            buffer.shrink_to(local.limits.max_changes_per_batch);
+            let (sessions, neighbors) = self.pending_changes.take_batch(max_changes);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
@@ -142,9 +136,7 @@ impl BatchPublisher {
                 generation,
                 "republishing unapplied batches to the new generation"
             );
-            let mut names = NameInterner::default();
-            let packed = batch.sessions.iter();
-            let sessions = packed.filter_map(|it| it.unpack(&mut names)).collect();
+            let sessions = batch.sessions.unpack().collect();
             self.pending_changes
                 .requeue(sessions, batch.neighbors.clone());
         }
@@ -199,6 +191,7 @@ impl UnappliedBatches {
 
 #[cfg(test)]
 mod tests {
+    use raft_state::PackedChanges;
     use types::NodeId;
 
     use super::*;

@@ -12,8 +12,8 @@ pub mod snapshot;
 
 pub use checksum::Checksum;
 pub use cluster::{
-    Batch, ClusterState, CommittedRoutes, Incarnation, NameInterner, PackedChange, PackedChanges,
-    RouteChanges, StateCommand, StateOutcome,
+    Batch, ClusterState, CommittedRoutes, Incarnation, NameInterner, OwnedPackedChange,
+    PackedChange, PackedChanges, RouteChanges, StateCommand, StateOutcome,
 };
 pub use control::{
     ActiveRole, Candidate, CandidateConfigs, CertificateRecord, CertificateStatus,

@@ -51,14 +51,17 @@ impl Nat {
         }
         let (protocol, inside) = (key.protocol, key.src);
         // A port without an exclusive mapping counts as free, even while sessions share it.
-        let directory = Arc::clone(&address.directory);
+        let has_shared_ports = !address.directory.shared_port_flows.is_empty();
+        let directory = has_shared_ports.then(|| Arc::clone(&address.directory));
         let is_usable = |port| {
             let reply = FlowKey {
                 src: key.dst,
                 dst: Endpoint::new(external, port),
                 protocol,
             };
-            let user = directory.shared_port_flows.inside_endpoint(&reply);
+            let user = directory
+                .as_ref()
+                .and_then(|it| it.shared_port_flows.inside_endpoint(&reply));
             user.is_none_or(|it| it == inside) && is_allowed(port)
         };
         if let Ok(mapping) =

@@ -48,6 +48,8 @@ pub(super) struct Accounting {
     accounts: HashMap<u64, PerServiceStatsEntry, ahash::RandomState>,
     /// The number of SVR sessions that this router initiated, by local and remote waypoint address.
     initiated: BTreeMap<(IpAddr, IpAddr), usize>,
+    /// The number of IPv6 flow keys. Each session has two keys.
+    ipv6_flow_count: usize,
 }
 
 impl Accounting {
@@ -55,6 +57,7 @@ impl Accounting {
         Self {
             accounts: HashMap::with_hasher(hasher),
             initiated: BTreeMap::new(),
+            ipv6_flow_count: 0,
         }
     }
 
@@ -84,16 +87,23 @@ impl Accounting {
             })
     }
 
-    pub(super) fn add(&mut self, session: &Session) {
-        self.stats_entry_for(session).stats.sessions += 1;
+    /// Counts `session`, and returns the statistics that include it.
+    pub(super) fn add(&mut self, session: &Session) -> &mut PerServiceSessionStats {
+        self.ipv6_flow_count += ipv6_flow_count(session);
         if let Some(path) = own_and_peer_ip_if_svr_initiator(session) {
             *self.initiated.entry(path).or_default() += 1;
         }
+        let stats = &mut self.stats_entry_for(session).stats;
+        stats.sessions += 1;
+        stats
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
         let breakdown = &mut self.stats_entry_for(session).stats;
         breakdown.sessions = breakdown.sessions.saturating_sub(1);
+        self.ipv6_flow_count = self
+            .ipv6_flow_count
+            .saturating_sub(ipv6_flow_count(session));
         let path = own_and_peer_ip_if_svr_initiator(session);
         if let Some(count) = path.and_then(|it| self.initiated.get_mut(&it)) {
             *count = count.saturating_sub(1);
@@ -126,6 +136,11 @@ impl Accounting {
     }
 }
 
+fn ipv6_flow_count(session: &Session) -> usize {
+    let keys = [Direction::Forward, Direction::Reverse].map(|it| session.key(it));
+    keys.iter().filter(|it| it.src.ip.is_ipv6()).count()
+}
+
 fn own_and_peer_ip_if_svr_initiator(session: &Session) -> Option<(IpAddr, IpAddr)> {
     let peered = session.svr_state();
     peered.filter(|it| it.peering.end == SvrRole::Initiator)?;
@@ -134,6 +149,12 @@ fn own_and_peer_ip_if_svr_initiator(session: &Session) -> Option<(IpAddr, IpAddr
 }
 
 impl SessionTable {
+    /// The number of IPv4 flows and of IPv6 flows. Each session has two flows.
+    pub fn flows_per_family(&self) -> [usize; 2] {
+        let ipv6 = self.accounting.ipv6_flow_count;
+        [(2 * self.len()).saturating_sub(ipv6), ipv6]
+    }
+
     /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
     pub fn initiated_svr_session_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
         let count = self.accounting.initiated.get(&(own, peer));

@@ -283,7 +283,7 @@ impl TestBench {
         for shard in &mut self.shards {
             while shard.has_unpublished_changes() {
                 shard.publish_session_changes(|changes| {
-                    all.extend(changes);
+                    all.extend(changes.unpack());
                     Ok(())
                 });
             }

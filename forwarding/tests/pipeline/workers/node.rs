@@ -172,7 +172,7 @@ impl Node {
         while records.len() < count {
             assert!(self.clock.now() < deadline, "{records:?}");
             if let Some(Event::Sessions(changes)) = self.events.try_next() {
-                for change in changes {
+                for change in changes.unpack() {
                     if let SessionChange::Put(record) = change
                         && record.established
                     {

@@ -87,7 +87,7 @@ fn growing_the_maps_keeps_flows_and_counters_and_raises_the_capacity() {
 
     // The last two tables consist of several maps.
     for capacity in [1_024, 1 << 18, 1 << 19] {
-        bench.program.flow_writer().grow(capacity).unwrap();
+        bench.program.flow_writer().grow([capacity; 2]).unwrap();
         put_late(&mut bench).unwrap();
     }
     assert!(
@@ -107,7 +107,7 @@ fn a_flow_that_is_evicted_while_the_maps_grow_stays_evicted() {
         .iter()
         .map(|(_, key)| (bench.device, *key))
         .collect();
-    let growing = std::thread::spawn(move || (65..100).try_for_each(|it| grower.grow(it)));
+    let growing = std::thread::spawn(move || (65..100).try_for_each(|it| grower.grow([it; 2])));
     while !growing.is_finished() {
         for (frame, key) in &samples {
             bench.install_flow(&bench.make_flow(frame, *key, *key));

@@ -121,26 +121,19 @@ impl SessionInstaller {
                 self.full_resync_count += 1;
                 self.install_snapshot(&state).await
             }
-            // This node's own changes are installed too, which marks them as committed in the session table.
-            CommittedUpdate::Batch {
-                mut sessions,
-                neighbors,
-                is_local,
-                applied_at,
-                ..
-            } => {
-                if is_local {
+            CommittedUpdate::Batch(batch) => {
+                let sessions: Vec<_> = batch.sessions().collect();
+                if batch.is_local {
                     let now = self.clock.now();
                     self.drain_trace_events();
-                    self.latency_tracer.on_committed(&sessions, now);
+                    self.latency_tracer
+                        .on_committed(sessions.iter().copied(), now);
                 }
-                self.install_neighbors(neighbors).await?;
+                self.install_neighbors(batch.neighbors().to_vec()).await?;
                 let replication = self.data_plane.replication();
                 replication
-                    .install_session_changes(sessions.drain(..), applied_at)
-                    .await?;
-                self.committed_changes.recycle(sessions);
-                Ok(())
+                    .install_committed_changes(&sessions, batch.applied_at)
+                    .await
             }
         }
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use ha::drift::EpochAndVersion;
 use ha::lag::{Lag, LagMeter};
-use types::{Instant, SessionChange, SessionId};
+use raft_state::PackedChange;
+use types::{Instant, SessionId};
 
 /// The maximum number of session changes traced at once for replication latency, and the capacity of the trace queue.
 pub(crate) const MAX_TRACED_CHANGES: usize = 64;
@@ -52,7 +53,11 @@ impl LatencyTracer {
     }
 
     /// Records the latency of the traced changes among these committed `changes`.
-    pub(crate) fn on_committed(&mut self, changes: &[SessionChange], now: Instant) {
+    pub(crate) fn on_committed<'a>(
+        &mut self,
+        changes: impl Iterator<Item = PackedChange<'a>>,
+        now: Instant,
+    ) {
         for change in changes {
             if self.in_flight.is_empty() {
                 return;
@@ -89,7 +94,8 @@ impl LatencyTracer {
 
 #[cfg(test)]
 mod tests {
-    use types::Epoch;
+    use raft_state::PackedChanges;
+    use types::{Epoch, SessionChange};
 
     use super::*;
 
@@ -118,11 +124,14 @@ mod tests {
         let mut tracer = LatencyTracer::default();
         tracer.handle(published_event(1, 2, 0));
         tracer.on_committed(
-            &[session_removal(1, 1), session_removal(2, 9)],
+            PackedChanges::from(vec![session_removal(1, 1), session_removal(2, 9)]).iter(),
             at_millis(5),
         );
         assert_eq!(tracer.lag(at_millis(7)).now, Duration::from_millis(7));
-        tracer.on_committed(&[session_removal(1, 3)], at_millis(8));
+        tracer.on_committed(
+            PackedChanges::from(vec![session_removal(1, 3)]).iter(),
+            at_millis(8),
+        );
         let lag = tracer.lag(at_millis(9));
         assert_eq!(
             (lag.now, lag.p99),

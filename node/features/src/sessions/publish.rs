@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use forwarding::Event;
 use raft::{Cluster, Health};
+use raft_state::{PackedChange, PackedChanges};
 use runtime::{Actor, Clock, Mailbox, MailboxSender, actor};
-use types::{Epoch, Instant, NeighborRecord, SessionChange, SessionId};
+use types::{Epoch, Instant, NeighborRecord, SessionId};
 
 use super::latency::{self, TraceEvent};
 
@@ -70,7 +71,7 @@ impl SessionPublisher {
     async fn handle_data_plane_event(&mut self, event: Event) {
         match event {
             Event::Sessions(changes) => self.publish(changes, Vec::new()),
-            Event::Neighbors(records) => self.publish(Vec::new(), records),
+            Event::Neighbors(records) => self.publish(PackedChanges::default(), records),
             Event::FirstPacket { group, epoch, at } => {
                 if let Some(timeline) = self
                     .first_forward_time_senders
@@ -90,7 +91,7 @@ impl SessionPublisher {
         !matches!(self.cluster.state.status().health, Health::Stopped(_))
     }
 
-    fn publish(&mut self, sessions: Vec<SessionChange>, neighbors: Vec<NeighborRecord>) {
+    fn publish(&mut self, sessions: PackedChanges, neighbors: Vec<NeighborRecord>) {
         let followed = self.start_latency_trace(&sessions);
         let published = self
             .cluster
@@ -110,14 +111,14 @@ impl SessionPublisher {
 
     /// Starts measuring the replication latency of the first change in `sessions`, if a sample is due. Returns its
     /// session ID.
-    fn start_latency_trace(&mut self, sessions: &[SessionChange]) -> Option<SessionId> {
+    fn start_latency_trace(&mut self, sessions: &PackedChanges) -> Option<SessionId> {
         let now = self.clock.now();
         // Do not trace offers: one that was already accepted is never committed.
-        let is_due = |change: &&SessionChange| {
+        let is_due = |change: &PackedChange<'_>| {
             now >= self.next_latency_sample_at
                 && change.epoch_and_version().0 != Epoch::GROUP_TRANSFER_OFFER
         };
-        let change = sessions.first().filter(is_due)?;
+        let change = sessions.iter().next().filter(is_due)?;
         self.next_latency_sample_at = now + latency::MIN_TRACE_SAMPLE_INTERVAL;
         let (id, rank) = (change.id(), change.epoch_and_version());
         let published = TraceEvent::Published { id, rank, at: now };

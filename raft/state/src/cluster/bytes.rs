@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 /// Appends `number` as an LEB128 varint: seven bits per byte, lowest first, with the high bit as continuation flag.
+#[inline]
 pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     loop {
         let low = u8::try_from(number & 0x7f).unwrap_or_default();
@@ -65,6 +66,7 @@ impl<'a> Reader<'a> {
         Some(first)
     }
 
+    #[inline]
     pub(super) fn read_varint(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {

@@ -17,6 +17,8 @@ pub(super) const MAX_SESSIONS_PER_LEAF: usize = 128;
 /// A full vector in a session table leaf grows by its length divided by this number. Doubling it would waste too much
 /// memory.
 const CAPACITY_GROWTH_DIVISOR: usize = 8;
+/// A full vector grows by at least this many changes, because each growth copies it.
+const MIN_CHANGES_PER_GROWTH: usize = 8;
 /// The minimum number of unreferenced bytes for which a leaf of the session table is compacted.
 const MIN_UNUSED_BYTES_TO_COMPACT: usize = 1024;
 
@@ -63,6 +65,11 @@ impl SessionTableLeaf {
 
     pub(super) fn last_id(&self) -> Option<SessionId> {
         self.slots.last().map(IndexEntry::id)
+    }
+
+    /// Loads the place where a new session goes into the CPU cache.
+    pub(super) fn prefetch_end(&self) {
+        core::hint::black_box((self.last_id(), self.bytes.last().copied()));
     }
 
     fn binary_search_by_id(&self, id: SessionId) -> Result<usize, usize> {
@@ -183,6 +190,7 @@ impl SessionTableLeaf {
 
 fn reserve_for_growth<T>(block: &mut Vec<T>, more: usize) {
     if block.capacity() - block.len() < more {
-        block.reserve_exact(more.max(block.len() / CAPACITY_GROWTH_DIVISOR).max(8));
+        let least = more * MIN_CHANGES_PER_GROWTH;
+        block.reserve_exact(least.max(block.len() / CAPACITY_GROWTH_DIVISOR));
     }
 }

@@ -13,6 +13,6 @@ mod table;
 
 pub use command::{Batch, Incarnation, StateCommand, StateOutcome};
 pub use names::NameInterner;
-pub use packed::{PackedChange, PackedChanges};
+pub use packed::{OwnedPackedChange, PackedChange, PackedChanges};
 pub use routes::{CommittedRoutes, RouteChanges};
 pub use state::ClusterState;

@@ -1,16 +1,20 @@
 //! The compact encoding of a batch of session changes.
 //!
-//! The proposing node encodes a batch once. Logs, messages and tables then copy the bytes unchanged.
+//! A session processor encodes each change once. Queues, logs, messages and tables then copy the bytes unchanged.
 
 use core::fmt;
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
 use types::{Epoch, SessionChange, SessionId};
 
 use super::bytes::{Reader, put_varint};
 use super::names::NameInterner;
 use super::record;
+
+/// The body length that suffices for an IPv4 session with short names.
+const USUAL_BODY_BYTES: usize = 88;
 
 /// A sequence of encoded session changes. Each consists of its length, session ID and body.
 #[derive(Clone, Default, Eq, PartialEq)]
@@ -27,6 +31,30 @@ pub struct PackedChange<'a> {
     pub(super) body: &'a [u8],
 }
 
+/// A copy of one encoded session change. An IPv4 session usually needs no allocation.
+#[derive(Clone, Debug)]
+pub struct OwnedPackedChange {
+    id: SessionId,
+    body: SmallVec<u8, USUAL_BODY_BYTES>,
+}
+
+impl OwnedPackedChange {
+    /// Borrows the change.
+    pub fn as_packed(&self) -> PackedChange<'_> {
+        PackedChange {
+            id: self.id,
+            body: &self.body,
+        }
+    }
+}
+
+impl From<PackedChange<'_>> for OwnedPackedChange {
+    fn from(PackedChange { id, body }: PackedChange<'_>) -> Self {
+        let body = SmallVec::from(body);
+        Self { id, body }
+    }
+}
+
 impl PackedChange<'_> {
     /// The ID of the changed session.
     pub const fn id(&self) -> SessionId {
@@ -40,7 +68,7 @@ impl PackedChange<'_> {
     }
 
     /// Whether the change creates or updates the session, rather than deleting it.
-    pub(super) fn is_live_session(&self) -> bool {
+    pub fn is_live_session(&self) -> bool {
         record::is_live_session(self.body)
     }
 
@@ -60,6 +88,14 @@ impl PackedChange<'_> {
 }
 
 impl PackedChanges {
+    /// Creates an empty sequence with room for `changes` of the usual size.
+    pub fn with_capacity(changes: usize) -> Self {
+        Self {
+            bytes: Vec::with_capacity(changes * USUAL_BODY_BYTES),
+            len: 0,
+        }
+    }
+
     /// Appends a change.
     pub fn push(&mut self, change: &SessionChange) {
         let start = self.bytes.len();
@@ -80,7 +116,7 @@ impl PackedChanges {
     }
 
     /// Appends a change that is already encoded.
-    pub(super) fn push_packed(&mut self, change: PackedChange<'_>) {
+    pub fn push_packed(&mut self, change: PackedChange<'_>) {
         put_varint(&mut self.bytes, change.body.len() as u64);
         self.bytes.extend_from_slice(&change.id.0.to_be_bytes());
         self.bytes.extend_from_slice(change.body);
@@ -105,6 +141,12 @@ impl PackedChanges {
     pub fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
         let mut reader = Reader::new(&self.bytes);
         std::iter::from_fn(move || read_change(&mut reader))
+    }
+
+    /// Decodes all changes in order.
+    pub fn unpack(&self) -> impl Iterator<Item = SessionChange> {
+        let mut names = NameInterner::default();
+        self.iter().filter_map(move |it| it.unpack(&mut names))
     }
 
     /// Wraps `bytes` after verifying that they consist entirely of valid changes.
@@ -147,11 +189,15 @@ impl FromIterator<SessionChange> for PackedChanges {
     }
 }
 
+impl From<Vec<SessionChange>> for PackedChanges {
+    fn from(changes: Vec<SessionChange>) -> Self {
+        changes.iter().collect()
+    }
+}
+
 impl fmt::Debug for PackedChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut names = NameInterner::default();
-        let changes = self.iter().filter_map(|change| change.unpack(&mut names));
-        f.debug_list().entries(changes).finish()
+        f.debug_list().entries(self.unpack()).finish()
     }
 }
 

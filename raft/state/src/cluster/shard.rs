@@ -1,11 +1,10 @@
 //! One shard of the session table: leaves of adjacent IDs, including tombstones.
 //!
 //! A change touches one leaf regardless of the shard's size. Insertion and deletion never move the
-//! whole shard, and a shard shared with a snapshot copies only that leaf. Shards grow leaf by leaf, because evenly
+//! other sessions, and a shard shared with a snapshot copies only that leaf. Shards grow leaf by leaf, because evenly
 //! spread IDs would make all of them reallocate together.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use types::{SessionId, ShardDigest};
@@ -26,8 +25,8 @@ const LOWEST_ID: SessionId = SessionId(0);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
-    /// The leaves, keyed by the lowest session ID that each covers.
-    leaves: BTreeMap<SessionId, Arc<SessionTableLeaf>>,
+    /// The leaves, sorted by the lowest session ID that each covers. A million sessions need about ten per shard.
+    leaves: Vec<(SessionId, Arc<SessionTableLeaf>)>,
     /// Ids of the tombstones, oldest first.
     tombstones: VecDeque<SessionId>,
     pub(super) digest: ShardDigest,
@@ -40,21 +39,32 @@ impl Shard {
     }
 
     pub(super) fn leaf_of(&self, id: SessionId) -> Option<&SessionTableLeaf> {
-        let (_, leaf) = self.leaves.range(..=id).next_back()?;
+        let (_, leaf) = self.leaves.get(self.position_of(id)?)?;
         Some(leaf)
+    }
+
+    /// The position of the leaf that covers `id`.
+    fn position_of(&self, id: SessionId) -> Option<usize> {
+        let above = self.leaves.partition_point(|(lowest, _)| *lowest <= id);
+        above.checked_sub(1)
+    }
+
+    fn leaf_of_mut(&mut self, id: SessionId) -> Option<(usize, &mut Arc<SessionTableLeaf>)> {
+        let at = self.position_of(id)?;
+        Some((at, &mut self.leaves.get_mut(at)?.1))
     }
 
     /// All changes, including tombstones, ordered by session ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
-        self.leaves.values().flat_map(|leaf| leaf.iter())
+        self.leaves.iter().flat_map(|(_, leaf)| leaf.iter())
     }
 
     /// Stores `change`, replacing any change of that session, even a newer one. Returns `false` if it is too large to
     /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id;
-        let Some((_, leaf)) = self.leaves.range_mut(..=id).next_back() else {
-            return self.add_leaf(LOWEST_ID, SessionTableLeaf::default(), change);
+        let Some((at, leaf)) = self.leaf_of_mut(id) else {
+            return self.add_leaf((0, LOWEST_ID), SessionTableLeaf::default(), change);
         };
         if leaf.len() < leaf::MAX_SESSIONS_PER_LEAF || leaf.get(id).is_some() {
             return Arc::make_mut(leaf).put(change);
@@ -63,27 +73,27 @@ impl Shard {
         // interleave.
         if leaf.last_id() < Some(id) {
             let next = SessionTableLeaf::with_capacity_of(leaf);
-            return self.add_leaf(id, next, change);
+            return self.add_leaf((at + 1, id), next, change);
         }
         let leaf = Arc::make_mut(leaf);
         let tail = leaf.split_off(id);
         let fits = leaf.put(change);
         if let Some(first) = tail.first_id() {
-            self.leaves.insert(first, Arc::new(tail));
+            self.leaves.insert(at + 1, (first, Arc::new(tail)));
         }
         fits
     }
 
-    /// Puts `change` into the empty `leaf`, and adds that leaf for the IDs from `lowest` upwards.
+    /// Puts `change` into the empty `leaf`, and adds that leaf at position `at`, for the IDs from `lowest` upwards.
     fn add_leaf(
         &mut self,
-        lowest: SessionId,
+        (at, lowest): (usize, SessionId),
         mut leaf: SessionTableLeaf,
         change: PackedChange<'_>,
     ) -> bool {
         let fits = leaf.put(change);
         if fits {
-            self.leaves.insert(lowest, Arc::new(leaf));
+            self.leaves.insert(at, (lowest, Arc::new(leaf)));
         }
         fits
     }
@@ -118,38 +128,29 @@ impl Shard {
     }
 
     fn remove(&mut self, id: SessionId) {
-        let Some((lowest, leaf)) = self.leaves.range_mut(..=id).next_back() else {
+        let Some((at, leaf)) = self.leaf_of_mut(id) else {
             return;
         };
-        let lowest = *lowest;
         let leaf = Arc::make_mut(leaf);
         leaf.remove(id);
         match leaf.len() {
-            0 => {
-                self.leaves.remove(&lowest);
+            0 => drop(self.leaves.remove(at)),
+            1..MERGE_LEAVES_BELOW_SESSIONS => {
+                self.merge_with_next_leaf_if_sparse(at);
+                if let Some(previous) = at.checked_sub(1) {
+                    self.merge_with_next_leaf_if_sparse(previous);
+                }
             }
-            1..MERGE_LEAVES_BELOW_SESSIONS => self.merge_sparse_leaves(lowest),
             _ => {}
         }
     }
 
-    /// Merges the sparse leaf at `lowest` with its adjacent leaves if they are also small.
-    fn merge_sparse_leaves(&mut self, lowest: SessionId) {
-        let above = (Bound::Excluded(lowest), Bound::Unbounded);
-        let next = self.leaves.range(above).next().map(|(next, _)| *next);
-        let last = self.leaves.range(..lowest).next_back();
-        let last = last.map(|(last, _)| *last);
-        for (left, right) in [(Some(lowest), next), (last, Some(lowest))] {
-            let (Some(left), Some(right)) = (left, right) else {
-                continue;
-            };
-            let len = |lowest| self.leaves.get(lowest).map_or(0, |leaf| leaf.len());
-            if len(&left) + len(&right) < 2 * MERGE_LEAVES_BELOW_SESSIONS
-                && let Some(right) = self.leaves.remove(&right)
-                && let Some(left) = self.leaves.get_mut(&left)
-            {
-                Arc::make_mut(left).append(&right);
-            }
+    fn merge_with_next_leaf_if_sparse(&mut self, at: usize) {
+        if let Some([(_, left), (_, right)]) = self.leaves.get_mut(at..at + 2)
+            && left.len() + right.len() < 2 * MERGE_LEAVES_BELOW_SESSIONS
+        {
+            Arc::make_mut(left).append(right);
+            self.leaves.remove(at + 1);
         }
     }
 

@@ -54,8 +54,8 @@ impl ReplicatedSessions {
             return false;
         };
         // Check before writing, so that an unchanged leaf is not copied.
-        let known = shard.get(id);
-        if known.is_some_and(|known| known.epoch_and_version() >= change.epoch_and_version()) {
+        let (known, rank) = (shard.get(id), change.epoch_and_version());
+        if known.is_some_and(|known| known.epoch_and_version() >= rank) {
             return false;
         }
         let old = known
@@ -64,13 +64,18 @@ impl ReplicatedSessions {
         let outdated = known.map_or(0, |known| known.live_session_fingerprint());
         let was_ended = known.is_some() && old.is_none();
         let ends = !change.is_live_session();
+        let fingerprint = if ends {
+            0
+        } else {
+            id.version_fingerprint(rank)
+        };
         let shard = Arc::make_mut(shard);
         if !shard.put(change) {
             return false;
         }
         for digest in [&mut shard.digest, &mut self.combined_shard_digest] {
             digest.remove(outdated);
-            digest.add(change.live_session_fingerprint());
+            digest.add(fingerprint);
         }
         if let Some(old) = old {
             self.checksum -= old;
@@ -98,6 +103,9 @@ impl ReplicatedSessions {
         for (slot, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
             let shard = self.shards.get(id.digest_shard_index());
             *slot = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
+        }
+        for (leaf, _) in leaves.iter().flatten() {
+            leaf.prefetch_end();
         }
         let known = leaves.map(|it| it.and_then(|(leaf, id)| leaf.get(id)));
         for PackedChange { body, .. } in known.into_iter().flatten() {

@@ -141,8 +141,8 @@ fn ascending_session_ids_produce_full_leaves() {
     let full = both
         .shard
         .leaves
-        .values()
-        .filter(|leaf| leaf.len() == MAX_SESSIONS_PER_LEAF);
+        .iter()
+        .filter(|(_, leaf)| leaf.len() == MAX_SESSIONS_PER_LEAF);
     let full = full.count();
     assert!(
         full >= 15_000 / MAX_SESSIONS_PER_LEAF - 3,
@@ -169,6 +169,6 @@ fn descending_session_ids_produce_at_least_half_full_leaves() {
     let mut both = ShardWithModel::default();
     (1..=5_000).rev().for_each(|id| both.put(SessionId(id), 60));
     both.assert_matches_model();
-    assert!(both.shard.leaves.contains_key(&LOWEST_ID));
+    assert_eq!(both.shard.leaves[0].0, LOWEST_ID);
     assert!(both.shard.leaves.len() <= 2 * 5_000 / MAX_SESSIONS_PER_LEAF);
 }
