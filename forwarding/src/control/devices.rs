@@ -8,11 +8,12 @@ use types::{Giid, MacAddr, Name};
 use crate::io::backend::Devices;
 use crate::io::device::Device;
 
+use crate::model::error::{ReconfigureError, StartError, error_chain};
 use crate::model::plan::{InterfacePlan, Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 
 /// The network devices of all configured interfaces, and why any of them are unusable.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PreparedDevices {
     /// The device of each interface, in plan order; [`Device::NONE`] for an interface that is out of service.
     pub(crate) devices: Vec<Device>,
@@ -118,11 +119,45 @@ impl PreparedDevices {
         }
     }
 
-    /// Treats the device `name` as absent if it is a tunnel's. Returns whether that changed anything.
-    pub(crate) fn omit_tunnel_device(&mut self, plan: &Plan, name: &str) -> bool {
-        let mut all = plan.interfaces.iter().zip(&mut self.devices);
-        let found = all.find(|(it, _)| it.device == name && it.encapsulation.is_point_to_point());
-        found.is_some_and(|(_, device)| core::mem::replace(device, Device::NONE) != Device::NONE)
+    /// Treats a device as absent if `error` is the refusal of its socket. Returns whether that changed anything.
+    ///
+    /// A device that is in service in `live`, or is new to the configuration, is kept. A tunnel's is not, because it may be
+    /// deleted at any moment.
+    pub(crate) fn omit_refused_device(
+        &mut self,
+        plan: &Plan,
+        live: &RunningDataPlaneConfig,
+        error: &ReconfigureError,
+    ) -> bool {
+        let ReconfigureError::Start(StartError::Port { device: name, .. }) = error else {
+            return false;
+        };
+        let is_configured = live
+            .topology
+            .plan
+            .interfaces
+            .iter()
+            .any(|it| it.device == *name);
+        let mut has_changed = false;
+        for (interface, device) in plan.interfaces.iter().zip(&mut self.devices) {
+            if interface.device != *name || *device == Device::NONE {
+                continue;
+            }
+            if !interface.encapsulation.is_point_to_point() {
+                let is_in_service = live
+                    .prepared
+                    .devices
+                    .iter()
+                    .any(|it| it.ifindex == device.ifindex);
+                if is_in_service || !is_configured {
+                    return false;
+                }
+                self.errors.insert(interface.giid, error_chain(error));
+            }
+            *device = Device::NONE;
+            has_changed = true;
+        }
+        has_changed
     }
 
     pub(crate) fn macs(&self) -> Vec<MacAddr> {

@@ -34,16 +34,14 @@ impl ConfigHandle<'_> {
         }
         loop {
             match Box::pin(self.switch_to_plan(plan.clone(), found.clone())).await {
-                // A tunnel's device may be deleted at any moment.
-                Err(ReconfigureError::Start(StartError::Port { device, .. }))
-                    if found.omit_tunnel_device(&plan, &device) => {}
+                Err(error) if found.omit_refused_device(&plan, &live, &error) => {}
                 result => return result,
             }
         }
     }
 
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
-    /// Returns whether anything changed.
+    /// Returns whether anything changed. A refused socket delays no other device, and is an error if nothing else changed.
     pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {
         let context = self.0;
         let _one_at_a_time = context.reconfigure_lock.lock().await;
@@ -53,10 +51,15 @@ impl ConfigHandle<'_> {
         if live.prepared.is_up_to_date(context.devices.as_ref(), plan) {
             return Ok(false);
         }
-        let found = PreparedDevices::prepare(context.devices.as_ref(), plan, Some(&live));
-        Box::pin(self.switch_to_plan(plan.clone(), found))
-            .await
-            .map(|()| true)
+        let mut found = PreparedDevices::prepare(context.devices.as_ref(), plan, Some(&live));
+        loop {
+            match Box::pin(self.switch_to_plan(plan.clone(), found.clone())).await {
+                Err(error)
+                    if found.omit_refused_device(plan, &live, &error) && found != live.prepared => {
+                }
+                result => return result.map(|()| true),
+            }
+        }
     }
 
     async fn switch_to_plan(

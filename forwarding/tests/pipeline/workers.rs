@@ -103,6 +103,36 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
 }
 
 #[tokio::test]
+async fn own_committed_changes_reach_the_workers_only_after_the_epoch_has_ended() {
+    let mut node = Node::start(NodeId(1), 2);
+    node.install_test_neighbors().await;
+    node.epoch_fence.open(EPOCH);
+    exchange_udp_returning_nat_port(&node, 40_000).await;
+    let record = node.wait_for_established(1).await.remove(0);
+    let removal = raft_state::PackedChanges::from(vec![SessionChange::Remove {
+        id: record.id,
+        epoch: EPOCH,
+        version: record.version + 1,
+    }]);
+    let replication = node.handle.replication();
+    let commit_and_count_commands = async || {
+        let changes: Vec<_> = removal.iter().collect();
+        let installed = replication.install_committed_changes(&changes, Instant::START);
+        installed.await.unwrap();
+        let asked = replication.request_session_table_digest().await.unwrap();
+        asked.wait().await.unwrap().commit_to_install_delays.len()
+    };
+    assert_eq!(commit_and_count_commands().await, 0);
+    let counters = node.handle.status().counters();
+    assert_eq!(counters.replicated_changes_received, 1);
+    assert_eq!(node.session_ids().await, [record.id]);
+
+    node.epoch_fence.close();
+    assert_eq!(commit_and_count_commands().await, 2);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     let node = Node::start(NodeId(1), 1);
     node.epoch_fence.open(EPOCH);
@@ -285,6 +315,39 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service_reasons(&node), missing);
     assert!(!node.handle.interfaces().devices().contains_key(&Giid(2)));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_socket_keeps_only_its_own_device_out_of_service() {
+    let devices = FakeDevices::new();
+    devices.set_ifindex("fake-lan", 0);
+    devices.set_ifindex("fake-wan", 0);
+    let node = Node::start_on_devices(devices, NodeId(1), 2);
+    let config = node.handle.config();
+    node.devices.set_refuses_sockets("fake-lan", true);
+    node.devices.set_ifindex("fake-lan", 6);
+    node.devices.set_ifindex("fake-wan", 7);
+    assert!(config.refresh_devices().await.unwrap());
+    let refused = ["lan: cannot open a packet socket on network device 'fake-lan': refused"];
+    assert_eq!(out_of_service_reasons(&node), refused);
+
+    // The error makes the caller slow its retries. A commit does not wait for the device.
+    config.refresh_devices().await.unwrap_err();
+    config.apply(plan(NodeId(1), 2)).await.unwrap();
+    assert_eq!(out_of_service_reasons(&node), refused);
+
+    // A device in service stays so, although the neighbour task cannot reopen its socket.
+    node.devices.set_refuses_sockets("fake-lan", false);
+    node.devices.set_refuses_sockets("fake-wan", true);
+    config.refresh_devices().await.unwrap_err();
+    assert_eq!(out_of_service_reasons(&node), refused);
+
+    node.devices.set_refuses_sockets("fake-wan", false);
+    assert!(config.refresh_devices().await.unwrap());
+    node.install_test_neighbors().await;
+    node.epoch_fence.open(EPOCH);
+    exchange_udp_returning_nat_port(&node, 40_000).await;
     node.stop().await;
 }
 

@@ -25,6 +25,7 @@ struct FakeDevice {
     mtu: AtomicU16,
     /// Whether one of the router's addresses is configured on the device in the kernel.
     kernel_has_router_address: AtomicBool,
+    refuses_sockets: AtomicBool,
 }
 
 impl FakeDevice {
@@ -44,6 +45,7 @@ impl FakeDevices {
             ifindex: AtomicU32::new(ifindex),
             mtu: AtomicU16::new(1_500),
             kernel_has_router_address: AtomicBool::new(false),
+            refuses_sockets: AtomicBool::new(false),
         };
         Self(Arc::new(vec![
             device("fake-lan", LAN_DEVICE_MAC, 1),
@@ -74,6 +76,19 @@ impl FakeDevices {
         device
             .kernel_has_router_address
             .store(has_it, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_refuses_sockets(&self, device: &str, refuses: bool) {
+        let device = self.find(device).unwrap();
+        device.refuses_sockets.store(refuses, Ordering::Relaxed);
+    }
+
+    fn open_port(&self, device: &str) -> io::Result<Box<dyn Port>> {
+        let device = self.find(device).unwrap();
+        if device.refuses_sockets.load(Ordering::Relaxed) {
+            return Err(io::Error::other("refused"));
+        }
+        Ok(Box::new(device.wire.port()))
     }
 
     fn kernel_has_router_address(&self, device: &str) -> bool {
@@ -113,11 +128,11 @@ impl Devices for FakeDevices {
         _kind: PortKind,
         _fanout: Option<Fanout>,
     ) -> io::Result<Box<dyn Port>> {
-        Ok(Box::new(self.wire(&plan.device).port()))
+        self.open_port(&plan.device)
     }
 
     fn open_sender(&self, plan: &InterfacePlan, _device: Device) -> io::Result<Box<dyn Port>> {
-        Ok(Box::new(self.wire(&plan.device).port()))
+        self.open_port(&plan.device)
     }
 
     fn link_state(&self, _plan: &InterfacePlan) -> LinkState {
