@@ -1,6 +1,6 @@
 //! `tandem lab bench session-setup`: compares Tandem's session setup (policy, FIB, source NAT, session table
-//! and replication to a standby) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors
-//! and first-packet latency.
+//! and replication to a standby) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors,
+//! the CPU time outside the processors, and first-packet latency.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::conntrackd::{self, Conntrackd};
 use super::delay::{self, FirstPacketLatency};
 use super::first_packets::SessionSetupRig;
 use super::routers::{RouterVariant, check_conntrack_capacity};
-use super::standby::Standby;
+use super::standby::{CpuTimes, Standby};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
 use lab::topology::SingleNodeNetwork;
@@ -22,7 +22,9 @@ use lab::topology::SingleNodeNetwork;
 /// The target setup rate of two session processors, relative to one.
 const TWO_PROCESSOR_SPEEDUP_TARGET: f64 = 1.8;
 /// The target setup rate on one core, relative to conntrackd.
-const CONNTRACKD_RATE_RATIO_TARGET: f64 = 1.5;
+const CONNTRACKD_RATE_RATIO_TARGET: f64 = 2.0;
+/// The target for the share of a session's CPU time that the active node spends outside its session processors.
+const SHARED_CPU_PERCENT_TARGET: f64 = 5.0;
 /// The target for the 99th percentile of first-packet latency, at 80 % of the maximum setup rate.
 const P99_LATENCY_TARGET: Duration = Duration::from_millis(1);
 
@@ -67,6 +69,7 @@ impl Benchmark for SessionSetupArgs {
                 median_round(&rounds, |it| it.one_core_rate / it.two_core_rate)?,
                 self.sessions,
             ),
+            shared_cpu_case(median_round(&rounds, |it| it.active_cpu.shared_percent())?),
             latency_case(median_round(&rounds, p99)?.latency),
         ];
         Ok(Report::new("sessions/s", cases).with_table(results_table(&rounds)))
@@ -81,6 +84,9 @@ struct SetupRound {
     conntrackd_rate: f64,
     /// Tandem's rate on one core, timed until its standby has installed the sessions.
     replicated_rate: f64,
+    /// The CPU time per session of that run.
+    active_cpu: CpuTimes,
+    standby_cpu: CpuTimes,
     one_core_rate: f64,
     two_core_rate: f64,
 }
@@ -98,7 +104,7 @@ impl SetupRound {
             let daemons = Conntrackd::start(&linux.network.node, &context)?;
             linux.measure_replicated_rate(sessions, clock, || daemons.replicated_sessions())?
         };
-        let replicated_rate = {
+        let (replicated_rate, active_cpu, standby_cpu) = {
             let mut standby = None;
             let start = |network: &SingleNodeNetwork| {
                 let (active, started) = Standby::start_pair(&network.node, &context)?;
@@ -107,13 +113,25 @@ impl SetupRound {
             };
             let mut pair = SessionSetupRig::start_with(start, clock)?;
             let standby = standby.context("the standby was not started")?;
-            pair.measure_replicated_rate(sessions, clock, || standby.installed_sessions())?
+            let active_cpu = |pair: &SessionSetupRig| {
+                CpuTimes::of(pair.router.0.as_ref().context("the router is no node")?)
+            };
+            let before = (active_cpu(&pair)?, standby.cpu_times()?);
+            let rate =
+                pair.measure_replicated_rate(sessions, clock, || standby.installed_sessions())?;
+            (
+                rate,
+                active_cpu(&pair)?.per_session_since(before.0, sessions),
+                standby.cpu_times()?.per_session_since(before.1, sessions),
+            )
         };
         Ok(Self {
             latency: delay::measure_latency(clock, sandbox)?,
             conntrack_rate: rate(RouterVariant::Conntrack, 1)?,
             conntrackd_rate,
             replicated_rate,
+            active_cpu,
+            standby_cpu,
             one_core_rate: rate(RouterVariant::TandemOnOneCore, 1)?,
             two_core_rate: rate(RouterVariant::TandemOnTwoCores, 2)?,
         })
@@ -193,6 +211,29 @@ fn two_core_speedup_bench_case(
         .against("Tandem, one processor on one core", one_core_rate)
         .target(bar, pass)
         .details(details)
+}
+
+fn shared_cpu_case(round: SetupRound) -> BenchCase {
+    let (active, standby) = (round.active_cpu, round.standby_cpu);
+    let describe = |cpu: CpuTimes| {
+        let (percent, all) = (cpu.shared_percent(), cpu.processors + cpu.shared);
+        format!("{percent:.1} % of {all:.2?} per session")
+    };
+    let bar = format!(
+        "{} (target {SHARED_CPU_PERCENT_TARGET} %), and {} on the standby",
+        describe(active),
+        describe(standby)
+    );
+    let details = json!({
+        "percent": active.shared_percent(), "standby_percent": standby.shared_percent(),
+        "shared_ns": active.shared.as_nanos(), "standby_shared_ns": standby.shared.as_nanos(),
+    });
+    BenchCase::new(
+        "CPU time outside the session processors",
+        round.replicated_rate,
+    )
+    .target(bar, active.shared_percent() < SHARED_CPU_PERCENT_TARGET)
+    .details(details)
 }
 
 fn latency_case(delays: FirstPacketLatency) -> BenchCase {

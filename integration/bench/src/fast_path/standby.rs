@@ -3,7 +3,9 @@
 //! Like conntrackd's standby, node b runs on the other core and reaches the active node only over the HA links, because
 //! a switch would take time from the measured core. Neither pair has a witness.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
 use lab::host::{Host, NetChange};
 use lab::link::DirectLink;
 use lab::site::{Instance, RouterSpec};
@@ -67,6 +69,10 @@ impl Standby {
         Ok((RunningRouter(Some(active)), standby))
     }
 
+    pub(super) fn cpu_times(&self) -> Result<CpuTimes> {
+        CpuTimes::of(&self.node)
+    }
+
     /// The number of sessions that the standby's session processors have installed.
     pub(super) fn installed_sessions(&self) -> Result<u64> {
         // The count of `show ha` is a periodic sample.
@@ -74,5 +80,47 @@ impl Standby {
         let processors = reply.get("processors").and_then(Value::as_array);
         let sessions = |processor: &Value| processor.get("sessions")?.as_u64();
         Ok(processors.into_iter().flatten().filter_map(sessions).sum())
+    }
+}
+
+/// The CPU time of a node's threads, including the kernel's work for them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CpuTimes {
+    pub(super) processors: Duration,
+    /// The other threads, whose work does not spread over more cores.
+    pub(super) shared: Duration,
+}
+
+impl CpuTimes {
+    pub(super) fn of(node: &Instance) -> Result<Self> {
+        let mut times = Self::default();
+        for thread in std::fs::read_dir(format!("/proc/{}/task", node.process_id()?))? {
+            let thread = thread?.path();
+            let read = |file| std::fs::read_to_string(thread.join(file));
+            // Skip a thread that has exited meanwhile.
+            let (Ok(name), Ok(statistics)) = (read("comm"), read("schedstat")) else {
+                continue;
+            };
+            let nanos = statistics.split(' ').next().context("schedstat is empty")?;
+            let time = Duration::from_nanos(nanos.parse()?);
+            if name.starts_with("SessionProc") {
+                times.processors += time;
+            } else {
+                times.shared += time;
+            }
+        }
+        Ok(times)
+    }
+
+    /// The time since `before`, divided among `sessions`.
+    pub(super) fn per_session_since(self, before: Self, sessions: u32) -> Self {
+        Self {
+            processors: self.processors.saturating_sub(before.processors) / sessions,
+            shared: self.shared.saturating_sub(before.shared) / sessions,
+        }
+    }
+
+    pub(super) fn shared_percent(self) -> f64 {
+        100.0 * self.shared.div_duration_f64(self.processors + self.shared)
     }
 }
