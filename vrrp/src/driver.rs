@@ -23,7 +23,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
+use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 use runtime::scheduling::{set_min_time_slice, set_realtime_priority};
 use runtime::{Clock, MailboxSender, Shutdown};
@@ -53,6 +53,10 @@ const LATE_WAKEUP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The thread normally renews this lease (on the epoch fence) within one interval, and the peer takes over after three
 /// (RFC 9568 §6.1).
 const FORWARDING_LEASE_IN_INTERVALS: u32 = 2;
+/// How long the status and the link checks wait for a heartbeat to wake the thread.
+const SHARED_WAKEUP_SLACK: Duration = Duration::from_millis(25);
+/// How far past its deadline a step can be, and still rely on the result of the preceding wait.
+const MAX_LATENESS_WITHOUT_NEW_POLL: Duration = Duration::from_millis(1);
 const MAX_READS_PER_SOCKET: usize = 64;
 
 #[derive(Debug)]
@@ -204,9 +208,9 @@ impl Driver {
         self.dispatch(MachineEvent::Startup, now);
         while !shutdown.is_requested() {
             let due = self.next_deadline().max(now);
-            self.wait_until(due);
+            let has_input = self.wait_until(due);
             now = self.outputs.clock.now();
-            self.step(now, now - due);
+            self.step(now, now - due, has_input);
         }
         let now = self.outputs.clock.now();
         self.dispatch(MachineEvent::Shutdown, now);
@@ -215,10 +219,9 @@ impl Driver {
         self.publish_status(self.outputs.clock.now());
     }
 
-    fn step(&mut self, now: Instant, late: Duration) {
-        // One poll saves a read of each of these sockets in most steps. The result of the preceding wait cannot be
-        // used, because it is older than the step's time.
-        let has_input = self.is_any_readable();
+    fn step(&mut self, now: Instant, late: Duration, has_input: bool) {
+        // The thread may have been preempted since its wait, and must not time out a message that arrived meanwhile.
+        let has_input = has_input || late > MAX_LATENESS_WITHOUT_NEW_POLL;
         // The read fails unless another thread has sent a wake-up.
         let is_woken = has_input && self.requests.wake_fd.read().is_ok();
         self.handle_requests(now);
@@ -273,11 +276,12 @@ impl Driver {
     fn next_deadline(&self) -> Instant {
         let announcers = self.members.iter();
         let announcements = announcers.filter_map(|member| member.announcer.next_deadline());
+        let slack = SHARED_WAKEUP_SLACK * u32::from(self.links.sends_heartbeats());
         [
-            Some(self.next_status_at),
+            Some(self.next_status_at + slack),
             Some(self.next_fence_renewal_at),
             Some(self.watch.next_at),
-            Some(self.link_checks.next_tick_at),
+            Some(self.link_checks.next_tick_at + slack),
             self.watch.fast_detector.next_deadline(),
             self.peer_overdue_at,
             self.peer_alive_until,
@@ -293,13 +297,20 @@ impl Driver {
         .unwrap_or(self.next_status_at)
     }
 
-    /// Sleeps until `due`, or until any socket is readable. The following step reads all sockets.
-    fn wait_until(&self, due: Instant) {
-        let others = self.links.poll_fds().chain(self.neighbors.poll_fds());
-        let mut polled = poll_for_input(self.low_traffic_fds().chain(others));
+    /// Sleeps until `due`, or until any socket is readable. Returns whether one of [`Self::low_traffic_fds`] may be.
+    fn wait_until(&self, due: Instant) -> bool {
+        let mut polled = poll_for_input(self.low_traffic_fds());
+        let low_traffic = polled.len();
+        polled.extend(poll_for_input(
+            self.links.poll_fds().chain(self.neighbors.poll_fds()),
+        ));
         let timeout = TimeSpec::from(self.outputs.clock.time_until(due));
         // An interrupted wait is a short wait, and any other error shows up at the sockets.
-        let _ready = ppoll(&mut polled, Some(timeout), None);
+        ppoll(&mut polled, Some(timeout), None).is_err()
+            || polled
+                .iter()
+                .take(low_traffic)
+                .any(|it| it.any() != Some(false))
     }
 
     /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
@@ -313,11 +324,6 @@ impl Driver {
         });
         let sockets = sockets.flatten().map(|port| port.poll_fd());
         sockets.chain([self.requests.wake_fd.as_fd(), self.monitor.poll_fd()])
-    }
-
-    fn is_any_readable(&self) -> bool {
-        let mut polled = poll_for_input(self.low_traffic_fds());
-        poll(&mut polled, PollTimeout::ZERO) != Ok(0)
     }
 
     fn read_heartbeats(&mut self, now: Instant) {
@@ -348,6 +354,9 @@ impl Driver {
                         self.dispatch_to_fast_detector(fast_detection::Event::Heartbeat, now);
                         self.admit_confirmed_adverts(now);
                         self.dispatch(MachineEvent::PeerHeartbeat(fresh.peer_state), now);
+                        if !self.is_advertising() && fresh.peer_state.state == PeerState::Active {
+                            self.links.answer_heartbeat(now);
+                        }
                     }
                     ha_links::HeartbeatReadResult::Consumed => {}
                     ha_links::HeartbeatReadResult::Empty => break,

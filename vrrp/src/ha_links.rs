@@ -66,6 +66,8 @@ pub(crate) struct HaLinks {
     /// When the last heartbeat with a wrong signature arrived; `None` after a valid one.
     wrong_signature_at: Option<Instant>,
     next_send_at: Instant,
+    /// Whether the next heartbeat answers one of the peer.
+    is_answering: bool,
     datagram: Vec<u8>,
 }
 
@@ -87,6 +89,7 @@ impl HaLinks {
             peer_sources: Vec::new(),
             wrong_signature_at: None,
             next_send_at: Instant::START,
+            is_answering: false,
             datagram: Vec::with_capacity(256),
         };
         links.add(&plan.links)?;
@@ -120,7 +123,7 @@ impl HaLinks {
         );
     }
 
-    fn sends_heartbeats(&self) -> bool {
+    pub(crate) fn sends_heartbeats(&self) -> bool {
         self.peer.is_some() && !self.links.is_empty()
     }
 
@@ -144,6 +147,14 @@ impl HaLinks {
         self.sends_heartbeats() && now >= self.next_send_at
     }
 
+    /// Makes the next heartbeat due if it is nearly due. The standby calls this for each heartbeat of the active node, and
+    /// so needs no wake-ups of its own. It answers every second one, if its announced interval allows that.
+    pub(crate) fn answer_heartbeat(&mut self, now: Instant) {
+        if self.next_send_at <= now + self.send_interval() / 2 {
+            (self.next_send_at, self.is_answering) = (now, true);
+        }
+    }
+
     pub(crate) fn skip_heartbeat(&mut self, now: Instant) {
         self.next_send_at = now + self.send_interval();
     }
@@ -153,7 +164,14 @@ impl HaLinks {
         if !self.sends_heartbeats() {
             return;
         }
-        self.next_send_at = now + self.send_interval();
+        let interval = self.send_interval();
+        self.next_send_at = now
+            + if std::mem::take(&mut self.is_answering) {
+                // The margin lets the peer's heartbeat arrive first.
+                (interval * 2).min(self.peer_send_interval()) + interval / 8
+            } else {
+                interval
+            };
         self.sequence += 1;
         let mut datagram = HeartbeatFields {
             node: claim.node,

@@ -330,7 +330,7 @@ impl VrrpGroupHandle {
         self.set_flag_and_wake(&self.requests.active_role_requested_back);
     }
 
-    /// The redundancy group's newest status snapshot, at most a tenth of a second old.
+    /// The redundancy group's newest status snapshot, about a tenth of a second old at most.
     pub fn status(&self) -> Arc<GroupStatus> {
         self.status.load_full()
     }

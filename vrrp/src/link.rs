@@ -221,9 +221,9 @@ impl LinkTracker {
     }
 
     /// Records an echo reply from the peer's kernel. Without a port unreachable error, it shows that the peer's process
-    /// exists.
+    /// exists. That matters only once heartbeats are missing.
     pub const fn on_ping_reply(&mut self) {
-        self.kernel_replied = true;
+        self.kernel_replied = self.ping_times.is_some();
         self.unanswered_since = None;
     }
 

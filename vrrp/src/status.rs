@@ -109,6 +109,8 @@ pub struct GroupStatus {
     /// Whether a heartbeat arrived within [`PEER_ALIVE_TIMEOUT`](crate::PEER_ALIVE_TIMEOUT). The HA links stay up for
     /// longer if the peer's process stalls.
     pub is_peer_alive: bool,
+    /// Whether the active node's kernel answers pings and its process is punctual, so that a short silence means failure.
+    pub detects_silence: bool,
     /// The status of each virtual router in the group.
     pub members: Vec<MemberStatus>,
     /// The status of each tracked neighbour.
@@ -215,6 +217,9 @@ impl GroupStatus {
         let is_probed = self.peer.is_some()
             && members.all(|it| it.liveness_path_state != LivenessPathState::Unknown);
         let by_probes = is_probed.then(|| {
+            if self.detects_silence {
+                return vrrp_machine::fast_detection::SILENCE_DETECTION_TIME;
+            }
             self.heartbeat_interval * crate::link::HEARTBEAT_TIMEOUT_INTERVALS
                 + FAILURE_CONFIRM_PROBE_INTERVAL * PROBES_TO_CONFIRM_FAILURE
         });

@@ -6,7 +6,7 @@
 //!   └── any message from the peer, or the probe limit
 //! ```
 //!
-//! [`Evidence`] only starts the probes, because a pulled cable or a packet filter produces it too. The ordinary timeouts
+//! [`Evidence`] only starts the probes, because a pulled cable, a packet filter or a busy process produces it too. The ordinary timeouts
 //! run in parallel, so ending a confirmation never hides a failure.
 
 use core::time::Duration;
@@ -15,6 +15,11 @@ use types::Instant;
 
 /// The time between two probes of a confirmation.
 pub const PROBE_INTERVAL: Duration = Duration::from_millis(5);
+/// The shortest silence after which a heartbeat is overdue. The peer sends one at least every 20 ms.
+const MIN_OVERDUE_SILENCE: Duration = Duration::from_millis(24);
+/// The time from the last heartbeat of a punctual peer to the detection of its machine's failure.
+pub const SILENCE_DETECTION_TIME: Duration = MIN_OVERDUE_SILENCE
+    .saturating_add(PROBE_INTERVAL.saturating_mul(Evidence::Silence.probes_to_confirm()));
 /// The number of probes after which a confirmation ends without a result.
 const MAX_PROBES: u32 = 30;
 /// A silence indicates a failure only if it is this many times as long as the peer's longest recent delay.
@@ -29,6 +34,8 @@ pub enum Evidence {
     CarrierLost,
     /// The peer's kernel refuses heartbeats, and no HA link is left.
     PortUnreachable,
+    /// A heartbeat is overdue, and the peer's kernel usually answers pings. It does so while the process is busy.
+    Silence,
 }
 
 impl Evidence {
@@ -37,6 +44,7 @@ impl Evidence {
     const fn probes_to_confirm(self) -> u32 {
         match self {
             Self::CarrierLost => 6,
+            Self::Silence => 5,
             Self::PortUnreachable => 3,
         }
     }
@@ -47,12 +55,14 @@ impl Evidence {
 pub enum Event {
     /// A new heartbeat has arrived.
     Heartbeat,
-    /// A routine liveness probe was sent, whose reply measures the round-trip time.
+    /// A routine liveness probe and ping were sent, whose replies measure the round-trip times.
     RoutineProbeSent,
     /// The peer has answered a liveness probe.
     ProbeReply,
-    /// An advertisement has arrived, or the peer's kernel has answered a ping on an HA link that is up.
-    OtherMessage,
+    /// The peer's kernel has answered a ping on an HA link that is up.
+    PingReply,
+    /// An advertisement has arrived.
+    Advertisement,
     /// The peer may have failed.
     Suspected(Evidence),
     /// A timer event. All packets that arrived earlier must have been delivered first.
@@ -62,6 +72,8 @@ pub enum Event {
 /// An output of the [`FastDetector`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
+    /// Report [`Evidence::Silence`], if the peer is the active node and would answer liveness probes at once.
+    HeartbeatOverdue,
     /// Send a liveness probe on each advertising link, and a ping on each HA link that is up.
     Probe,
     /// Time out the heartbeats and the liveness probes now.
@@ -72,9 +84,10 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FastDetector {
     last_heartbeat_at: Option<Instant>,
-    routine_probe_sent_at: Option<Instant>,
+    heartbeat_overdue_at: Option<Instant>,
     heartbeat_gap: RecentMaximum,
-    round_trip: RecentMaximum,
+    probes: RoundTrips,
+    pings: RoundTrips,
     confirmation: Option<Confirmation>,
 }
 
@@ -94,16 +107,23 @@ impl FastDetector {
                 if let Some(last) = self.last_heartbeat_at.replace(now) {
                     self.heartbeat_gap.record(now - last, now);
                 }
+                let usual = self.heartbeat_gap.get().unwrap_or_default();
+                self.heartbeat_overdue_at = Some(now + usual.max(MIN_OVERDUE_SILENCE));
                 self.confirmation = None;
             }
-            Event::RoutineProbeSent => self.routine_probe_sent_at = Some(now),
+            Event::RoutineProbeSent => {
+                self.probes.on_sent(now);
+                self.pings.on_sent(now);
+            }
             Event::ProbeReply => {
-                if let Some(sent_at) = self.routine_probe_sent_at.take() {
-                    self.round_trip.record(now - sent_at, now);
-                }
+                self.probes.on_reply(now);
                 self.confirmation = None;
             }
-            Event::OtherMessage => self.confirmation = None,
+            Event::PingReply => {
+                self.pings.on_reply(now);
+                self.confirmation = None;
+            }
+            Event::Advertisement => self.confirmation = None,
             Event::Suspected(evidence) => {
                 self.confirmation.get_or_insert(Confirmation {
                     evidence,
@@ -116,9 +136,15 @@ impl FastDetector {
         None
     }
 
-    /// When the next [`Event::Tick`] is due; `None` unless a failure is being confirmed.
+    /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.confirmation.map(|it| it.next_at)
+        let probe_at = self.confirmation.map(|it| it.next_at);
+        probe_at.into_iter().chain(self.heartbeat_overdue_at).min()
+    }
+
+    /// Whether the peer's kernel answers the routine pings. Otherwise a busy process looks like a failed machine.
+    pub const fn kernel_answers(&self) -> bool {
+        self.pings.is_answered
     }
 
     /// Whether there is evidence of a failure, and no message from the peer has arrived since.
@@ -127,11 +153,17 @@ impl FastDetector {
     }
 
     fn on_tick(&mut self, now: Instant) -> Option<Action> {
+        let is_overdue = self.heartbeat_overdue_at.take_if(|at| *at <= now).is_some();
+        if is_overdue && self.kernel_answers() && !self.is_confirming() {
+            return Some(Action::HeartbeatOverdue);
+        }
         let due = self.confirmation.take_if(|it| it.next_at <= now)?;
         let silence = now - self.last_heartbeat_at?;
+        let round_trip = self.probes.longest.get()?;
+        let round_trip = round_trip.max(self.pings.longest.get().unwrap_or_default());
         if due.probes_sent >= due.evidence.probes_to_confirm()
             && silence >= self.heartbeat_gap.get()? * DELAY_MARGIN
-            && PROBE_INTERVAL * due.probes_sent >= self.round_trip.get()? * DELAY_MARGIN
+            && PROBE_INTERVAL * due.probes_sent >= round_trip * DELAY_MARGIN
         {
             return Some(Action::PeerFailed);
         }
@@ -141,6 +173,28 @@ impl FastDetector {
             ..due
         });
         self.confirmation.map(|_| Action::Probe)
+    }
+}
+
+/// The results of one kind of routine probe.
+#[derive(Clone, Copy, Debug, Default)]
+struct RoundTrips {
+    unanswered_sent_at: Option<Instant>,
+    /// Whether a reply has arrived, and no probe has been lost since.
+    is_answered: bool,
+    longest: RecentMaximum,
+}
+
+impl RoundTrips {
+    fn on_sent(&mut self, now: Instant) {
+        self.is_answered &= self.unanswered_sent_at.replace(now).is_none();
+    }
+
+    fn on_reply(&mut self, now: Instant) {
+        if let Some(sent_at) = self.unanswered_sent_at.take() {
+            self.longest.record(now - sent_at, now);
+            self.is_answered = true;
+        }
     }
 }
 
@@ -212,8 +266,36 @@ mod tests {
     }
 
     #[test]
+    fn silence_counts_only_while_the_kernel_answers_routine_pings() {
+        for (ping_ms, is_next_lost, expected) in [
+            (Some(1), false, Some(SILENCE_DETECTION_TIME.as_millis())),
+            (Some(40), false, Some(104)),
+            (Some(1), true, None),
+            (None, false, None),
+        ] {
+            let mut detector = with_delays(20, 1);
+            if let Some(ms) = ping_ms {
+                detector.handle(Event::PingReply, at(ms));
+            }
+            if is_next_lost {
+                detector.handle(Event::RoutineProbeSent, at(500));
+                detector.handle(Event::RoutineProbeSent, at(1_000));
+            }
+            assert_eq!(detector.next_deadline(), Some(at(1_024)));
+            let overdue = detector.handle(Event::Tick, at(1_024));
+            let time = overdue.and_then(|_| detection_ms(detector, Evidence::Silence, 1_024));
+            assert_eq!(time.map(|ms| ms + 24), expected, "{ping_ms:?}");
+        }
+    }
+
+    #[test]
     fn any_message_ends_the_confirmation() {
-        for message in [Event::Heartbeat, Event::ProbeReply, Event::OtherMessage] {
+        for message in [
+            Event::Heartbeat,
+            Event::ProbeReply,
+            Event::PingReply,
+            Event::Advertisement,
+        ] {
             let mut detector = with_delays(10, 1);
             for ms in 1_000..1_030 {
                 // Repeated evidence does not speed up the probes.
@@ -223,7 +305,7 @@ mod tests {
             }
             detector.handle(message, at(1_030));
             assert_eq!(detector.handle(Event::Tick, at(1_030)), None);
-            assert_eq!(detector.next_deadline(), None);
+            assert!(!detector.is_confirming());
         }
     }
 

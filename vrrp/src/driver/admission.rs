@@ -111,7 +111,7 @@ impl Driver {
         if self.peer.is_none() {
             self.reset_peer_overdue_deadline(advert.interval.duration(), now);
         }
-        self.dispatch_to_fast_detector(fast_detection::Event::OtherMessage, now);
+        self.dispatch_to_fast_detector(fast_detection::Event::Advertisement, now);
         self.dispatch(MachineEvent::Heard { member, advert }, now);
     }
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Only links on which probes were answered before take part. On the others, as with a peer of an older release, the VRRP
-//! timers run on. A lost carrier or a refused heartbeat starts a shorter confirmation; see [`fast_detection`].
+//! timers run on. A lost carrier, or a late or refused heartbeat, starts a shorter confirmation; see [`fast_detection`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -105,6 +105,7 @@ impl Driver {
             None => {
                 self.watch.next_at = now + PROBE_INTERVAL;
                 self.dispatch_to_fast_detector(fast_detection::Event::RoutineProbeSent, now);
+                self.links.ping_peer();
                 for member in &mut self.members {
                     member.liveness_prober.results.increment_last_message_age();
                 }
@@ -116,7 +117,7 @@ impl Driver {
     /// Passes the HA links' ping replies and carrier losses to the fast detector, and runs its timer.
     pub(super) fn run_fast_detection(&mut self, now: Instant) {
         if self.links.take_ping_reply() {
-            self.dispatch_to_fast_detector(fast_detection::Event::OtherMessage, now);
+            self.dispatch_to_fast_detector(fast_detection::Event::PingReply, now);
         }
         let mut has_lost_carrier = false;
         for (index, is_lost) in self.requests.lost_ha_carriers.iter().enumerate() {
@@ -136,6 +137,13 @@ impl Driver {
         }
     }
 
+    /// Whether the standby, whichever node that is, detects a failure of the active machine by its silence.
+    pub(super) fn detects_silence(&self) -> bool {
+        let is_realtime = matches!(self.scheduling, ThreadScheduling::Fifo(_));
+        self.watch.fast_detector.kernel_answers()
+            && (self.allows_fast_detection() || is_realtime && self.is_advertising())
+    }
+
     /// Whether a running peer would answer at once. If this node lacks a link, the fault may be its own or a switch's.
     fn allows_fast_detection(&self) -> bool {
         let mut advertising = self.members.iter().filter(|it| it.plan.advertises);
@@ -146,6 +154,13 @@ impl Driver {
 
     pub(super) fn dispatch_to_fast_detector(&mut self, event: fast_detection::Event, now: Instant) {
         match self.watch.fast_detector.handle(event, now) {
+            Some(fast_detection::Action::HeartbeatOverdue) => {
+                self.suspect_peer(Evidence::Silence, now);
+                // If the process has crashed, its kernel refuses this heartbeat.
+                if self.watch.fast_detector.is_confirming() {
+                    self.send_heartbeats(now);
+                }
+            }
             Some(fast_detection::Action::Probe) => {
                 self.send_liveness_probes();
                 self.links.ping_peer();

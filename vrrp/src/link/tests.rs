@@ -148,6 +148,9 @@ fn ping_reply_from_the_peers_kernel_extends_the_link_timeout() {
         .unwrap();
     assert_eq!(link.timeout_at(), Some(at_ms(156)));
     link.on_ping_reply();
+    assert_eq!(link.timeout_at(), Some(at_ms(156)));
+    link.on_ping_sent(at_ms(141));
+    link.on_ping_reply();
     link.on_port_unreachable();
     assert!(!link.check_timeout(at_ms(142)));
 }

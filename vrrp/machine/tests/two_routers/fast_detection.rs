@@ -41,6 +41,28 @@ proptest! {
     }
 
     #[test]
+    fn silent_machine_is_replaced_within_50_ms(phase_ms in 1..1_000_u64) {
+        let mut world = pair_at_default_timers(phase_ms);
+        world.kill(0);
+        world.run_for(ms(100));
+        prop_assert_eq!(world.active_nodes(), [1]);
+        prop_assert!(world.outage_time <= ms(50), "{:?}", world.outage_time);
+    }
+
+    #[test]
+    fn stalled_process_is_not_taken_for_a_silent_machine(stall_ms in 1..1_400_u64, drops_pings: bool) {
+        let mut world = pair_at_default_timers(1);
+        world.drops_pings = drops_pings;
+        for _ in 0..2 {
+            world.send_routine_liveness_probe(1);
+            world.run_for(ms(1_000));
+        }
+        world.stall(0, ms(stall_ms));
+        world.run_for(ms(4_000));
+        prop_assert!(world.transitions(1).is_empty());
+    }
+
+    #[test]
     fn flapping_ha_cable_causes_no_takeover_while_both_nodes_stall(
         is_lan_partitioned: bool,
         flaps in prop::collection::vec((1..30_u64, 1..200_u64, 0..300_u64, 1..300_u64), 1..10),

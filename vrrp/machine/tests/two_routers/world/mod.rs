@@ -49,6 +49,8 @@ pub struct Simulation {
     pub drops_adverts: bool,
     /// Whether the LANs drop conflict probes.
     pub drops_conflict_probes: bool,
+    /// Whether the HA link drops pings.
+    pub drops_pings: bool,
     /// For each LAN, which nodes receive nothing on it.
     pub lan_rx_blocked: [[bool; 2]; MEMBER_COUNT as usize],
     /// Which nodes receive nothing on the HA link.
@@ -149,6 +151,7 @@ impl Simulation {
             are_ha_links_down: false,
             drops_adverts: false,
             drops_conflict_probes: false,
+            drops_pings: false,
             lan_rx_blocked: [[false; 2]; MEMBER_COUNT as usize],
             ha_rx_blocked: [false; 2],
             is_pair: true,
@@ -313,6 +316,9 @@ impl Simulation {
 
     fn dispatch_to_fast_detector(&mut self, node: usize, event: fast_detection::Event) {
         match self.nodes[node].fast_detector.handle(event, self.now) {
+            Some(fast_detection::Action::HeartbeatOverdue) => {
+                self.suspect_peer(node, Evidence::Silence);
+            }
             Some(fast_detection::Action::Probe) => self.send_liveness_probes(node),
             Some(fast_detection::Action::PeerFailed) => {
                 self.nodes[node].peer_last_seen_at = None;

@@ -11,6 +11,7 @@ pub(super) enum Message {
     Heartbeat(HeartbeatState),
     LivenessProbe(MemberId),
     LivenessReply,
+    PingReply,
 }
 
 impl Simulation {
@@ -27,7 +28,7 @@ impl Simulation {
             match message {
                 Message::Advert(member, advert) => {
                     if self.nodes[to].has_carrier[usize::from(member.0)] {
-                        self.dispatch_to_fast_detector(to, fast_detection::Event::OtherMessage);
+                        self.dispatch_to_fast_detector(to, fast_detection::Event::Advertisement);
                         self.dispatch(to, Event::Heard { member, advert });
                     }
                 }
@@ -42,6 +43,9 @@ impl Simulation {
                 }
                 Message::LivenessReply => {
                     self.dispatch_to_fast_detector(to, fast_detection::Event::ProbeReply);
+                }
+                Message::PingReply => {
+                    self.dispatch_to_fast_detector(to, fast_detection::Event::PingReply);
                 }
                 Message::Heartbeat(claim) => {
                     self.dispatch_to_fast_detector(to, fast_detection::Event::Heartbeat);
@@ -70,7 +74,16 @@ impl Simulation {
         }
     }
 
+    /// Sends the probes on the LANs, and a ping on the HA link. The kernel of a stalled node answers the ping.
     pub(super) fn send_liveness_probes(&mut self, node: usize) {
+        if self.nodes[1 - node].alive
+            && !self.are_ha_links_down
+            && !self.drops_pings
+            && !self.roll_packet_loss()
+        {
+            self.in_flight
+                .push((self.now + LINK_LATENCY * 2, node, Message::PingReply));
+        }
         for member in (0..MEMBER_COUNT).map(MemberId) {
             if self.frame_reaches_peer(node, member) {
                 self.in_flight.push((
