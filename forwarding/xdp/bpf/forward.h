@@ -136,7 +136,7 @@ static __always_inline void count_forwarded(struct control *now, const struct ro
 	note_first(&now->gates[EGRESS_GROUP(route->decision.groups)]);
 }
 
-/* The unfolded sums that translation adds to the transport checksum. Both are 0 only without translation, or for ESP. */
+/* The unfolded sums that translation adds to the transport checksum. Each is 0 if that part needs no change. */
 struct change {
 	__u64 pseudo_header, ports;
 };
@@ -164,7 +164,8 @@ static __always_inline struct change rewrite(void *l3, const struct packet *pack
 	if (differs(key->ports, decision->ports, 1 + ADDRESS_WORDS(is_v6))) {
 		addresses = difference(key->addresses, decision->addresses, ADDRESS_WORDS(is_v6));
 		change.pseudo_header = key->protocol == IPPROTO_ICMP ? 0 : addresses;
-		change.ports = 0xffff + difference(key->ports, decision->ports, 1);
+		if (*(const word *)key->ports != *(const word *)decision->ports)
+			change.ports = difference(key->ports, decision->ports, 1);
 		__builtin_memcpy((word *)(l3 + ADDRESSES_AT(is_v6)), decision->addresses, ADDRESS_WORDS(is_v6) * 4);
 		if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP)
 			*(word *)l4 = *(word *)decision->ports;

@@ -22,6 +22,8 @@
 /* Ethernet, IPv6, the longest TCP header and a cookie. */
 #define COPIED (ETH_HLEN + 40 + 60 + 8)
 #define MAX_SEGMENTS 128
+/* wire::liveness::ETHER_TYPE. The heartbeat thread has its own sockets for these frames. */
+#define ETH_P_LIVENESS 0x88b5
 
 struct claim {
 	__u32 frame_length; /* 0: no frame is claimed */
@@ -108,6 +110,7 @@ int tandem_filter(struct __sk_buff *skb)
 {
 	struct claim *claim = element(&claims, 0);
 	struct pppoe header = {};
+	struct control *now;
 	__u32 skipped = 0;
 	__u16 vlan = 0;
 	__be16 type;
@@ -144,7 +147,8 @@ int tandem_filter(struct __sk_buff *skb)
 		return try_claim(skb, claim, &header, skipped, 0) ? REJECT : ACCEPT;
 	if (type == bpf_htons(ETH_P_IPV6))
 		return try_claim(skb, claim, &header, skipped, 1) ? REJECT : ACCEPT;
-	return ACCEPT;
+	now = element(&control, 0);
+	return type == bpf_htons(ETH_P_LIVENESS) && now && !is_capturing(now) ? REJECT : ACCEPT;
 }
 
 /* Direct packet writes would make the kernel unclone every skb, so this uses helpers. Returns 0 on success. */
@@ -170,11 +174,15 @@ static __always_inline int tc_rewrite(struct __sk_buff *skb, struct claim *claim
 /* Guards against a claim that was left for another frame. */
 static __always_inline int is_claimed(struct __sk_buff *skb, const struct claim *claim)
 {
-	word start[7];
+	word *start, copy[7];
 
-	return claim->frame_length == skb->len && claim->packet.key.ifindex == skb->ifindex &&
-	       !bpf_skb_load_bytes(skb, ETH_HLEN + claim->pppoe_length, start, sizeof(start)) &&
-	       !differs(start, claim->frame + ETH_HLEN, 7);
+	if (claim->frame_length != skb->len || claim->packet.key.ifindex != skb->ifindex)
+		return 0;
+	start = (void *)(long)skb->data + ETH_HLEN;
+	if (likely(!claim->pppoe_length && (void *)(start + 7) <= (void *)(long)skb->data_end))
+		return !differs(start, claim->frame + ETH_HLEN, 7);
+	return !bpf_skb_load_bytes(skb, ETH_HLEN + claim->pppoe_length, copy, sizeof(copy)) &&
+	       !differs(copy, claim->frame + ETH_HLEN, 7);
 }
 
 SEC("classifier")

@@ -150,7 +150,7 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 		capture_xdp(ctx, l2 - ETH_HLEN, route.decision.interface, 0);
 
 	change = rewrite(l3, &packet, &route.decision, is_v6);
-	if (change.ports) {
+	if (change.pseudo_header | change.ports) {
 		half *sum = l3 + IP_HLEN(is_v6) + checksum_at(packet.key.protocol);
 		__u16 new;
 
