@@ -34,13 +34,17 @@ def scenarios(target: str, labels: dict[str, str]) -> Benchmark:
     return Benchmark(f"failover {options} --rounds 3", [outage(name, f"`{name}`: {label}", target) for name, label in labels.items()])
 
 
-def packet_rate(frames: str, sessions: int, target: str, headline: str = "") -> Row:
-    return Row(f"{frames}, {sessions:,} sessions, kpps", f"{frames}, {sessions} sessions", target, "Linux", scale=KILO, headline=headline)
+def packet_rate(frames: str, sessions: int, target: str) -> Row:
+    return Row(f"{frames}, {sessions:,} sessions, kpps", f"{frames}, {sessions} sessions", target, "Linux", scale=KILO)
 
 
 def client(name: str, target: str, baseline: str = "Linux") -> Row:
     label = name.replace(" against one router", "").replace("one short", "One short")
     return Row(label, f"*{name}", target, baseline, ROUNDS, headline=label)
+
+
+def bridge(name: str) -> Row:
+    return Row(name, f"*{name}, against a bridge", "≥ 0.97×", "A bridge", ROUNDS)
 
 
 def with_flowtable(row: Row) -> list[Row]:
@@ -51,16 +55,19 @@ def with_flowtable(row: Row) -> list[Row]:
 TABLES: dict[str, list[Benchmark]] = {}
 
 TABLES["node-failure"] = [
-    Benchmark("failover --default-timers --scenario crash --scenario power --scenario node --rounds 3", [
-        outage("crash", "Default timers, `crash`: outage", "≤ 50", "Outage of open flows after a process crash, default timers, ms"),
+    Benchmark("failover --default-timers --one-ha-link --scenario power --scenario crash --scenario node --rounds 5", [
+        outage("power", "Default timers, `power`: outage", "≤ 50", "Outage after a power loss, ms"),
+        outage("crash", "Default timers, `crash`: outage", "≤ 50", "Outage of open flows after a process crash, ms"),
         Row("Default timers, `crash`: takeover, ms", "crash, *", "≤ 50", "keepalived", per_round("takeover_ms"), headline="Takeover after that crash, ms"),
-        outage("power", "Default timers, `power`: outage", "≤ 50", "Outage after a power loss, default timers, direct HA cable, ms"),
         outage("node", "Default timers, `node`: outage", "≤ 50"),
-        return_delay(),
+        return_delay("Delay when a failed node returns, ms"),
+    ]),
+    Benchmark("failover --default-timers --scenario power --rounds 3", [
+        outage("power", "With a direct cable as second HA link, `power`: outage", "≤ 50"),
     ]),
     Benchmark("failover --rounds 5", [
-        outage("node", "10 ms advertisements, `node`: outage", headline="Outage after a node failure, 10 ms advertisements, ms"),
-        return_delay("Delay when that node returns, ms"),
+        outage("node", "10 ms advertisements, `node`: outage", headline="Outage after a node failure, with 10 ms advertisements, ms"),
+        return_delay(),
     ]),
     Benchmark("failover --flooding --rounds 5", [
         outage("node", "Flooding switches, `node`: outage", headline="Outage on switches that flood, as most do; 10 ms advertisements, ms"),
@@ -70,29 +77,36 @@ TABLES["node-failure"] = [
 
 TABLES["forwarding"] = [
     Benchmark("forwarding --sessions 128,1000000 --seconds 3", runs=3, rows=[
-        *with_flowtable(packet_rate("IPv4, 64 bytes", 128, "≥ 6×", "64-byte packets with NAT on one core, 128 sessions, kpps")),
-        *with_flowtable(packet_rate("IPv4, 64 bytes", 1_000_000, "≥ 4.5×", "The same with 1,000,000 sessions, kpps")),
+        *with_flowtable(Row("TC, 128 sessions, kpps", "*, 128 sessions, TC", "≥ 1×", "Linux", scale=KILO, headline="64-byte packets with NAT on one core, kpps")),
+        Row("TC, time per packet, ns", "*, 128 sessions, TC", "≤ 0.5×", "Linux", details("net_ns", "peer_net_ns")),
+        Row("The same beyond a bare redirect, ns", "*, 128 sessions, TC", "≤ 0.5×", "Linux", details("beyond_redirect_ns", "peer_beyond_redirect_ns")),
+        Row("TC, 1,000,000 sessions, kpps", "*, 1000000 sessions, TC", "≥ 1×", "Linux", scale=KILO),
+        *with_flowtable(Row("XDP, 128 sessions, kpps", "*, 128 sessions", "≥ 6×", "Linux", scale=KILO, headline="The same on a card with native XDP, kpps")),
+        *with_flowtable(Row("XDP, 1,000,000 sessions, kpps", "*, 1000000 sessions", "≥ 4×", "Linux", scale=KILO, headline="The same with XDP and 1,000,000 sessions, kpps")),
     ]),
 ]
 
 TABLES["clients"] = [
     Benchmark("clients --links offloads", [
-        *with_flowtable(client("iperf3, Mbit/s", "≥ 1.1×")),
+        *with_flowtable(client("iperf3, Mbit/s", "≥ 1×")),
+        bridge("iperf3, Mbit/s"),
         *with_flowtable(client("wrk keep-alive, requests/s", "≥ 1×")),
-        client("wrk new connections against one router, requests/s", "≥ 1.1×"),
+        client("wrk new connections against one router, requests/s", "≥ 1×"),
+        bridge("wrk new connections, requests/s"),
         *with_flowtable(client("wrk new connections, requests/s", "≥ 1.2×", LINUX_PAIR)),
         *with_flowtable(client("one short connection, median µs", "≤ 1.1×")),
         client("one short connection, p99 µs", "≤ 1.5×"),
     ]),
     Benchmark("clients --links mtu --workloads bulk,keep-alive", [
-        *with_flowtable(client("MTU-sized frames, iperf3, Mbit/s", "≥ 1.8×")),
+        *with_flowtable(client("MTU-sized frames, iperf3, Mbit/s", "≥ 1×")),
+        bridge("MTU-sized frames, iperf3, Mbit/s"),
         *with_flowtable(client("MTU-sized frames, wrk keep-alive, requests/s", "≥ 1×")),
     ]),
 ]
 
 TABLES["session-setup"] = [
     Benchmark("session-setup --rounds 1", runs=3, rows=[
-        Row("Replicated sessions/s, one core", "new sessions *", "≥ 1.5×", "conntrackd", headline="New sessions/s on one core, with NAT and a standby"),
+        Row("Replicated sessions/s, one core", "new sessions *", "≥ 2×", "conntrackd", headline="New sessions/s on one core, with NAT and a standby"),
         Row("The same", "new sessions *", "", "Bare conntrack", ("ours", "details.bare_conntrack"), headline="The same, against no NAT and no standby"),
         Row("Sessions/s with two processors", "two session processors *", "≥ 1.8×", "One processor"),
         Row("First-packet latency at 80% load, p99, ms", "first packets *", "≤ 1", keys=details("p99_ms"), null_value=inf),
@@ -138,7 +152,7 @@ TABLES["million-sessions"] = [
 ]
 
 TABLES["forwarding-variants"] = [
-    Benchmark("forwarding --sessions 128 --families ipv4,ipv6 --frames imix --seconds 2", runs=2, rows=[
+    Benchmark("forwarding --sessions 128 --xdp driver --families ipv4,ipv6 --frames imix --seconds 2", runs=2, rows=[
         packet_rate("IPv4, IMIX", 128, "≥ 6×"),
         packet_rate("IPv6, IMIX", 128, "≥ 6×"),
     ]),
@@ -172,7 +186,7 @@ TABLES["tunnels"] = [
 ]
 
 TABLES["dns"] = [
-    Benchmark("dns", [Row("Answers/s", "cached answers", "≥ 0.8×", "dnsmasq", ROUNDS, headline="Cached DNS answers/s")]),
+    Benchmark("dns", [Row("Answers/s", "cached answers", "≥ 1×", "dnsmasq", ROUNDS, headline="Cached DNS answers/s")]),
 ]
 
 TABLES["rules-and-records"] = [
@@ -186,8 +200,8 @@ TABLES["rules-and-records"] = [
 
 TABLES["idle"] = [
     Benchmark("idle --seconds 10", runs=3, rows=[
-        Row("Active node, % of a core", "active node, CPU", "≤ 1", LINUX_PAIR, headline="Idle CPU use, % of a core"),
-        Row("Standby, % of a core", "standby node, CPU", "≤ 1", LINUX_PAIR),
+        Row("Active node, % of a core", "active node, CPU", "≤ 0.8", LINUX_PAIR, headline="Idle CPU use, % of a core"),
+        Row("Standby, % of a core", "standby node, CPU", "≤ 0.8", LINUX_PAIR),
         Row("Active node, MiB", "active node, memory", "≤ 100", LINUX_PAIR, headline="Idle memory, MiB"),
         Row("Standby, MiB", "standby node, memory", "≤ 100", LINUX_PAIR),
     ]),

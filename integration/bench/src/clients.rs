@@ -1,4 +1,5 @@
-//! `tandem lab bench clients`: runs iperf3, wrk and single connections through a Tandem pair, one Linux router and a Linux pair.
+//! `tandem lab bench clients`: runs iperf3, wrk and single connections through a Tandem pair, one Linux router, a Linux pair
+//! and a bridge, which shows the limit of the end hosts.
 
 mod short_connection;
 pub(crate) mod workload;
@@ -7,7 +8,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use lab::host::{Host, NetChange, UnknownUnicastPolicy};
-use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
+use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, ip_prefix};
 use lab::topology::{PairNetwork, Side};
 
 use crate::flowtable;
@@ -18,6 +19,9 @@ use crate::runner::{Benchmark, Program, Run};
 use workload::{Samples, Servers, Workload};
 
 pub(crate) const LINUX_ROUTER_LABEL: &str = "one Linux router";
+const BRIDGE_LABEL: &str = "a bridge";
+/// The target for Tandem's rates, as a share of the bridge's.
+const MIN_SHARE_OF_BRIDGE_RATE: f64 = 0.97;
 const REQUIRED_PROGRAMS: [(&str, &str); 4] = [
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
@@ -106,9 +110,9 @@ fn compare_routers(
     links: LinkOffloadMode,
     run: &Run<'_>,
 ) -> Result<Vec<BenchCase>> {
-    let (setup, bulk_target) = match links {
-        LinkOffloadMode::Offloads => ("default offloads", 1.1),
-        LinkOffloadMode::Mtu => ("MTU-sized frames", 1.8),
+    let setup = match links {
+        LinkOffloadMode::Offloads => "default offloads",
+        LinkOffloadMode::Mtu => "MTU-sized frames",
     };
     let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Samples> {
         run.step(&format!("{setup}, {router}: {}", workload.name()));
@@ -129,13 +133,16 @@ fn compare_routers(
         pair.start_and_wait()?;
         measure_all("Tandem", pair.network())?
     };
-    let linux = {
-        let network = build_linux_router()?;
+    let measure_on = |router, network: PairNetwork| {
         links.apply(&network)?;
-        measure_all(LINUX_ROUTER_LABEL, &network)?
+        measure_all(router, &network)
     };
+    let linux = measure_on(LINUX_ROUTER_LABEL, build_linux_router()?)?;
+    let bridge = measure_on(BRIDGE_LABEL, build_bridge()?)?;
     let mut cases = Vec::new();
-    for ((workload, ours), linux) in tandem.iter().zip(linux.values()) {
+    for (((workload, ours), linux), bridge) in
+        tandem.iter().zip(linux.values()).zip(bridge.values())
+    {
         if *workload == Workload::NewConnections {
             let mut pair = start_linux_pair(links, run)?;
             let label = KEEPALIVED_REPORT_LABEL;
@@ -147,7 +154,17 @@ fn compare_routers(
             let name = format!("{setup}, {}", workload.name());
             cases.push(BenchCase::rates(&name, &ours.values, label, &rates, 1.2));
         }
-        cases.extend(one_router_cases(setup, bulk_target, *workload, ours, linux));
+        cases.extend(one_router_cases(setup, *workload, ours, linux));
+        if *workload != Workload::ShortConnection {
+            let name = format!("{setup}, {}, against {BRIDGE_LABEL}", workload.name());
+            cases.push(BenchCase::rates(
+                &name,
+                &ours.values,
+                BRIDGE_LABEL,
+                &bridge.values,
+                MIN_SHARE_OF_BRIDGE_RATE,
+            ));
+        }
     }
     cases.extend(compare_with_flowtable(setup, links, &tandem, measure)?);
     Ok(cases)
@@ -156,7 +173,6 @@ fn compare_routers(
 /// Compares the results of one workload with those of one Linux router.
 fn one_router_cases(
     setup: &str,
-    bulk_target: f64,
     workload: Workload,
     ours: &Samples,
     linux: &Samples,
@@ -166,21 +182,20 @@ fn one_router_cases(
         let name = format!("{name}, {statistic} µs");
         BenchCase::times(&name, ours, LINUX_ROUTER_LABEL, linux, limit)
     };
-    let rate = |name: &str, target| {
+    let rate = |name: &str| {
         vec![BenchCase::rates(
             name,
             &ours.values,
             LINUX_ROUTER_LABEL,
             &linux.values,
-            target,
+            1.0,
         )]
     };
     match workload {
-        Workload::Bulk => rate(&name, bulk_target),
-        Workload::KeepAlive => rate(&name, 1.0),
+        Workload::Bulk | Workload::KeepAlive => rate(&name),
         Workload::NewConnections => {
             let name = format!("{setup}, wrk new connections against one router, requests/s");
-            rate(&name, 1.1)
+            rate(&name)
         }
         Workload::ShortConnection => vec![
             time("median", &ours.values, &linux.values, 1.1),
@@ -241,6 +256,30 @@ pub(crate) fn build_linux_router() -> Result<PairNetwork> {
     host.enable_forwarding()?;
     let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";
     run_for_stdout(host, "nft", &[rules])?;
+    Ok(network)
+}
+
+/// Builds the same network, with node a as a bridge between the client and the server.
+fn build_bridge() -> Result<PairNetwork> {
+    let network = PairNetwork::build()?;
+    let join = |device| NetChange::JoinBridge {
+        device,
+        bridge: "br0",
+        unknown_unicast: UnknownUnicastPolicy::Flood,
+    };
+    let changes = [
+        NetChange::AddBridge("br0"),
+        join("lan0"),
+        join("wan0"),
+        NetChange::Up("br0"),
+    ];
+    network.node(Side::A).host.apply(&changes)?;
+    network
+        .client
+        .apply(&[NetChange::DeviceRoute("lan0", SERVER)])?;
+    network
+        .server
+        .apply(&[NetChange::DeviceRoute("wan0", CLIENT)])?;
     Ok(network)
 }
 

@@ -20,7 +20,7 @@ use crate::peer::{KEEPALIVED_PROGRAMS, KEEPALIVED_REPORT_LABEL, KeepalivedPair};
 use crate::report::{BenchCase, Report};
 use crate::runner::{Benchmark, Program, Run};
 
-const MAX_IDLE_CPU_PERCENT: f64 = 1.0;
+const MAX_IDLE_CPU_PERCENT: f64 = 0.8;
 const MAX_IDLE_MEMORY_MIB: f64 = 100.0;
 /// The numbers of commits after which resident memory is read.
 const SAMPLE_MEMORY_AFTER_COMMITS: [u32; 4] = [0, 100, 300, 1_000];
@@ -45,6 +45,9 @@ pub(crate) struct IdleArgs {
     /// Then commit 1,000 changes of DHCP and DNS settings, and report resident memory. Needs dnsmasq.
     #[arg(long)]
     commits: bool,
+    /// Give Tandem a second HA link, which doubles the rate of heartbeats.
+    #[arg(long)]
+    two_ha_links: bool,
 }
 
 impl Benchmark for IdleArgs {
@@ -55,7 +58,11 @@ impl Benchmark for IdleArgs {
     fn measure(&self, run: &Run<'_>) -> Result<Report> {
         run.step("starting both pairs");
         let interval = DEFAULT_ADVERT_INTERVAL_MS;
-        let mut ours = run.build_site(run.router(interval))?;
+        let mut router = run.router(interval);
+        if !self.two_ha_links {
+            router = router.switched_ha_link_only();
+        }
+        let mut ours = run.build_site(router)?;
         ours.start_members()?;
         let mut theirs = KeepalivedPair::build(run, UnknownUnicastPolicy::Block, interval, 0)?;
         let active = (

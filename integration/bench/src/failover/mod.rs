@@ -47,10 +47,11 @@ Exit status:
 Examples:
   tandem lab bench failover
   tandem lab bench failover --scenario lan --scenario wan --rounds 20
-  tandem lab bench failover --default-timers --scenario crash --scenario power
+  tandem lab bench failover --default-timers --one-ha-link --scenario crash --scenario power
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
   tandem lab bench failover --scenario random --rounds 100 --seed 7"
 )]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct FailoverArgs {
     /// Fault to inject. May be repeated.
     #[arg(long, value_enum, default_values_t = [Scenario::Node])]
@@ -80,6 +81,9 @@ pub(crate) struct FailoverArgs {
     /// failure must then take at most 50 ms.
     #[arg(long, conflicts_with = "advertisement_interval")]
     default_timers: bool,
+    /// Give Tandem only its HA link through the switch, as `tandem setup` does, and not the direct cable too.
+    #[arg(long)]
+    one_ha_link: bool,
     /// Measure one implementation only, without comparing outages.
     #[arg(long, value_enum)]
     only: Option<Implementation>,
@@ -198,10 +202,13 @@ impl Benchmark for FailoverArgs {
                 )
             };
             let more = self.forward_flooded.as_ref().map_or_default(setting);
-            let router = run
+            let mut router = run
                 .router(self.advertisement_interval)
                 .options(options)
                 .more_config(&more);
+            if self.one_ha_link {
+                router = router.switched_ha_link_only();
+            }
             let mut pair = run.start_site(router.site().unknown_unicast(self.unknown_unicast()))?;
             for outcome in &mut outcomes {
                 let trial = self.trial_for(outcome.scenario);

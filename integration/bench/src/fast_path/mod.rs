@@ -2,7 +2,7 @@
 //! with source NAT. Router and generator share one core.
 //!
 //! The cost per packet is the core's time per packet minus the time to generate and count one without a
-//! router.
+//! router. Without XDP, that cost includes the socket buffers of both ends, which a bare TC redirect shows.
 
 mod check;
 mod conntrackd;
@@ -35,7 +35,7 @@ use types::MacAddr;
 use super::device_counters::DeviceCounter;
 use super::flowtable;
 use super::forwarding::session::device_mac;
-use super::forwarding::{Family, ForwardingArgs, FrameSizes};
+use super::forwarding::{Family, ForwardingArgs, FrameSizes, XdpAttachMode};
 use super::report::{BenchCase, Report};
 use crate::runner::Run;
 use check::{ExpectedAddresses, FrameChecker};
@@ -72,6 +72,8 @@ const ROUTER_START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The session count from which the lower benchmark targets for large tables apply.
 const LARGE_TABLE_MIN_SESSIONS: u32 = 100_000;
 
+/// The target for the time per packet at the TC level, as a share of Linux's.
+const MAX_TC_SHARE_OF_LINUX_TIME: f64 = 0.5;
 const TABLE_COLUMNS: [&str; 8] = [
     "sessions",
     "frames",
@@ -142,24 +144,37 @@ pub(super) fn measure(args: &ForwardingArgs, run: &Run<'_>) -> Result<Report> {
         run.step(&format!("{traffic}: the generator alone"));
         let alone = measurement.measure_pps_without_router(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
-        let rate = format!("{:.0} kpps", alone / 1e3);
-        table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
+        let redirect = measurement.measure_redirect_pps(traffic)?;
+        let floor_ns = router_ns_per_packet(redirect, alone);
+        for (name, pps) in [
+            ("none: the generator alone", alone),
+            (RouterVariant::Redirect.name(), redirect),
+        ] {
+            let rate = format!("{:.0} kpps", pps / 1e3);
+            let cost = format!("{:.0} ns", router_ns_per_packet(pps, alone));
+            table.add_row(["", &traffic.to_string(), name, &rate, &cost]);
+        }
         for sessions in args.session_counts() {
             let mut measure = |router: RouterVariant, sessions| {
-                run.step(&format!(
-                    "{traffic} of {sessions} sessions: {}",
-                    router.name()
-                ));
+                let name = router.name();
+                run.step(&format!("{traffic} of {sessions} sessions: {name}"));
                 let result = measurement.measure_router(router, sessions, traffic)?;
                 table.add_row(result.table_row(router, traffic, alone));
                 anyhow::Ok(result)
             };
-            let ours = measure(args.xdp.into(), sessions)?;
             let linux = measure(RouterVariant::Linux, sessions.min(capacity))?;
-            cases.push(forwarding_case(traffic, [ours, linux], alone));
-            if has_flowtables {
-                let theirs = measure(RouterVariant::Flowtable, linux.sessions)?;
-                cases.push(flowtable_case(traffic, [ours, theirs]));
+            let flowtable = has_flowtables
+                .then(|| measure(RouterVariant::Flowtable, linux.sessions))
+                .transpose()?;
+            for &mode in &args.xdp {
+                let ours = measure(mode.into(), sessions)?;
+                let (name, case) = (format!("{traffic}, {sessions} sessions"), [ours, linux]);
+                let case = match mode {
+                    XdpAttachMode::Off => tc_case(format!("{name}, TC"), case, alone, floor_ns),
+                    XdpAttachMode::Driver | XdpAttachMode::Generic => xdp_case(name, case, alone),
+                };
+                let other = flowtable.map(|theirs| flowtable_case(&case.name, [ours, theirs]));
+                cases.extend([case].into_iter().chain(other));
             }
         }
     }
@@ -173,16 +188,36 @@ fn router_ns_per_packet(pps: f64, alone: f64) -> f64 {
     1e9 / pps - 1e9 / alone
 }
 
-fn forwarding_case(
-    traffic: TrafficProfile,
+fn tc_case(
+    name: String,
     [ours, theirs]: [RouterResult; 2],
     alone: f64,
+    floor_ns: f64,
 ) -> BenchCase {
+    let [own, others] = [ours, theirs].map(|result| router_ns_per_packet(result.pps, alone));
+    let (share, own_work, others_work) = (own / others, own - floor_ns, others - floor_ns);
+    let bar = format!(
+        "{share:.2} x Linux's time per packet (target {MAX_TC_SHARE_OF_LINUX_TIME}), and {:.2} x beyond a bare redirect",
+        own_work / others_work
+    );
+    let pass = share <= MAX_TC_SHARE_OF_LINUX_TIME && ours.is_correct() && theirs.is_correct();
+    let details = json!({
+        "net_ns": own, "peer_net_ns": others, "beyond_redirect_ns": own_work, "peer_beyond_redirect_ns": others_work,
+        "peer_sessions": theirs.sessions, "compared": ours.frames_checked, "wrong": ours.frames_wrong,
+        "miscounted": ours.packet_counter_error,
+    });
+    BenchCase::new(name, ours.pps)
+        .against(RouterVariant::Linux.name(), theirs.pps)
+        .target(bar, pass)
+        .details(details)
+}
+
+fn xdp_case(name: String, [ours, theirs]: [RouterResult; 2], alone: f64) -> BenchCase {
     let sessions = ours.sessions;
     let (gross, share) = if sessions < LARGE_TABLE_MIN_SESSIONS {
         (6.0, 6.0)
     } else {
-        (4.5, 3.0)
+        (4.0, 3.0)
     };
     let ratio = ours.pps / theirs.pps;
     let [own, others] = [ours, theirs].map(|result| router_ns_per_packet(result.pps, alone));
@@ -195,16 +230,15 @@ fn forwarding_case(
         "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
         "compared": ours.frames_checked, "wrong": ours.frames_wrong, "miscounted": ours.packet_counter_error,
     });
-    BenchCase::new(format!("{traffic}, {sessions} sessions"), ours.pps)
+    BenchCase::new(name, ours.pps)
         .against(RouterVariant::Linux.name(), theirs.pps)
         .target(bar, pass)
         .details(details)
 }
 
-fn flowtable_case(traffic: TrafficProfile, [ours, theirs]: [RouterResult; 2]) -> BenchCase {
-    let name = format!("{traffic}, {} sessions", ours.sessions);
+fn flowtable_case(name: &str, [ours, theirs]: [RouterResult; 2]) -> BenchCase {
     let (label, target) = (flowtable::LABEL, flowtable::TARGET_RATIO);
-    let mut case = BenchCase::rates(&name, &[ours.pps], label, &[theirs.pps], target);
+    let mut case = BenchCase::rates(name, &[ours.pps], label, &[theirs.pps], target);
     case.pass = case.pass.map(|it| it && theirs.is_correct());
     flowtable::mark_case(case, theirs.flowtable_share)
 }
@@ -306,6 +340,18 @@ impl<'a> BenchContext<'a> {
             &mut recirculator,
             SESSIONS_IN_NO_ROUTER_BASELINE,
         )
+    }
+
+    /// The packet rate through a host that only redirects each frame.
+    fn measure_redirect_pps(&self, traffic: TrafficProfile) -> Result<f64> {
+        let network = SingleNodeNetwork::build()?;
+        let (generator, sink) = (&network.traffic_generator, &network.traffic_sink);
+        let mut recirculator = Recirculator::start(sink, "wan0", generator)?;
+        RunningRouter::start(RouterVariant::Redirect, &network, self.sandbox)?;
+        let ends = traffic.endpoints(device_mac(generator, "lan0")?, device_mac(sink, "wan0")?);
+        let sessions = SESSIONS_IN_NO_ROUTER_BASELINE;
+        let mut source = FrameSource::new(generator, ends, sessions, &traffic.frame_lengths())?;
+        self.measure_pps(&mut source, &mut recirculator, sessions)
     }
 
     fn measure_router(

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::flowtable;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
 use crate::peer::read_nf_conntrack_max;
-use crate::peer::{program_path, run_to_completion};
+use crate::peer::{program_path, run_for_stdout, run_to_completion};
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
 use lab::pppoe::AccessConcentrator;
@@ -32,6 +32,8 @@ pub(super) enum RouterVariant {
     Tandem,
     /// Tandem with generic XDP on the LAN device, and another core for its own threads.
     TandemGenericXdp,
+    /// Tandem at the TC level, with another core for its own threads.
+    TandemTc,
     /// Tandem with all work on one core.
     TandemOnOneCore,
     /// Tandem with a session processor on each of two cores, both shared with other work.
@@ -45,6 +47,8 @@ pub(super) enum RouterVariant {
     Flowtable,
     /// Linux with connection tracking, but without NAT.
     Conntrack,
+    /// A TC filter that passes each frame on unchanged: the least that a router without XDP can cost.
+    Redirect,
 }
 
 /// The gateway feature that the node applies to each packet.
@@ -114,6 +118,8 @@ impl RouterVariant {
             Self::Gateway(GatewayFeature::DestinationNat) => "destination NAT",
             Self::Gateway(GatewayFeature::Pppoe) => "PPPoE with source NAT",
             Self::TandemGenericXdp => "Tandem, generic XDP",
+            Self::TandemTc => "Tandem, TC",
+            Self::Redirect => "none: a TC redirect",
             Self::Linux => "Linux, nf_conntrack + nftables",
             Self::Flowtable => flowtable::LABEL,
             Self::Conntrack => "Linux, nf_conntrack",
@@ -124,6 +130,7 @@ impl RouterVariant {
 impl From<XdpAttachMode> for RouterVariant {
     fn from(mode: XdpAttachMode) -> Self {
         match mode {
+            XdpAttachMode::Off => Self::TandemTc,
             XdpAttachMode::Driver => Self::Tandem,
             XdpAttachMode::Generic => Self::TandemGenericXdp,
         }
@@ -179,6 +186,13 @@ impl RunningRouter {
                     .apply(&[NetChange::Mtu("lan0", JUMBO_MTU)])?;
                 node(&[NODE_CORE], 1)
             }
+            RouterVariant::TandemTc => {
+                // Otherwise, frames that XDP redirects to this device would be dropped.
+                network.node.enable_gro("lan0")?;
+                let router = single::router(sandbox.program(), "raw", "tc", 1);
+                Self::start_router(&router, network, sandbox, &[NODE_CORE])
+            }
+            RouterVariant::Redirect => redirect_lan_to_wan(&network.node).map(|()| Self(None)),
             RouterVariant::TandemOnOneCore => node(&[GENERATOR_CORE], 1),
             RouterVariant::TandemOnTwoCores => {
                 // A veth with an XDP program needs as many queues as its peer transmits on, so configure the sink
@@ -317,6 +331,16 @@ pub(super) fn conntrack_limit_hint(sessions: u32, capacity: u32) -> String {
          /sys/module/nf_conntrack/parameters/hashsize",
         sessions + SPARE_CONNTRACK_ENTRIES
     )
+}
+
+fn redirect_lan_to_wan(host: &Host) -> anyhow::Result<()> {
+    for command in [
+        "qdisc add dev lan0 clsact",
+        "filter add dev lan0 ingress u32 match u32 0 0 action mirred egress redirect dev wan0",
+    ] {
+        run_for_stdout(host, "tc", &command.split(' ').collect::<Vec<_>>())?;
+    }
+    Ok(host.enable_gro("lan0")?)
 }
 
 fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> {

@@ -87,9 +87,15 @@ pub(crate) struct ForwardingArgs {
         conflicts_with = "port"
     )]
     pub(crate) families: Vec<Family>,
-    /// XDP mode. The targets are set for native mode.
-    #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
-    pub(crate) xdp: XdpAttachMode,
+    /// XDP modes to measure. The targets are set for `driver` and `off`.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "off,driver",
+        conflicts_with = "port"
+    )]
+    pub(crate) xdp: Vec<XdpAttachMode>,
     /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub(crate) seconds: u8,
@@ -107,6 +113,8 @@ pub(crate) enum IoBackend {
 /// XDP attach mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(crate) enum XdpAttachMode {
+    /// No XDP. The fast path runs at the TC level, as it does by default on most devices.
+    Off,
     /// Native XDP.
     Driver,
     /// Generic XDP, as used when the driver lacks XDP support.

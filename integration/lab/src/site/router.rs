@@ -38,6 +38,7 @@ pub struct RouterSpec {
     /// The name of the only node of a router that has no HA network.
     only_node: Option<String>,
     is_ha_link_bound: bool,
+    has_direct_ha_link: bool,
     source: ConfigSource,
     config_edits: Vec<Edit>,
     node_keys: String,
@@ -73,6 +74,7 @@ impl RouterSpec {
             name: "pair".to_owned(),
             only_node: None,
             is_ha_link_bound: true,
+            has_direct_ha_link: true,
             source: ConfigSource::Lab,
             config_edits: Vec::new(),
             node_keys: String::new(),
@@ -181,6 +183,12 @@ impl RouterSpec {
         self
     }
 
+    /// Leaves the direct cable unused. The nodes then have one HA link through a switch, as after `tandem setup`.
+    pub fn switched_ha_link_only(mut self) -> Self {
+        self.has_direct_ha_link = false;
+        self
+    }
+
     /// Answers `show` commands with `show`, instead of starting the program for each.
     pub fn show_with(mut self, show: ShowFunction) -> Self {
         self.show = Some(show);
@@ -239,10 +247,14 @@ impl RouterSpec {
         if let Member::Node(side) = member
             && self.sides().len() == 2
         {
-            for (name, address) in [
+            let links = [
                 ("ha0", Side::switched_ha_address as fn(Side) -> Ipv4Addr),
                 ("ha1", Side::direct_ha_address),
-            ] {
+            ];
+            for (name, address) in links
+                .into_iter()
+                .take(1 + usize::from(self.has_direct_ha_link))
+            {
                 let [local, remote] = [side, side.other()].map(address);
                 let _infallible = write!(
                     text,
@@ -301,10 +313,10 @@ impl RouterSpec {
         for (id, member) in (1..).zip(by_id).filter(|(_, it)| members.contains(it)) {
             let (name, kind) = (self.member_name(member), member.kind());
             let direct = match (member, self.options.raft_links) {
-                (Member::Node(side), RaftListenLinks::OnBothLinks) => {
+                (Member::Node(side), RaftListenLinks::OnBothLinks) if self.has_direct_ha_link => {
                     format!(", \"{}:{RAFT_PORT}\"", side.direct_ha_address())
                 }
-                (Member::Witness, _) | (_, RaftListenLinks::SwitchedLinkOnly) => String::new(),
+                _ => String::new(),
             };
             let _infallible = write!(
                 text,
