@@ -28,9 +28,14 @@ pub(crate) const CASES: &[Case] = &[
     case!(startup_delay_raises_no_alarm_about_a_missing_active_node),
 ];
 
-/// The environment variable with the duration of the CPU load in seconds, 60 by default. Above 420, raise
+/// The environment variable with the duration of the CPU load or the pauses in seconds, 60 by default. Above 420, raise
 /// `TANDEM_CASE_MINUTES` too.
-const CPU_LOAD_SECONDS_ENV_VAR: &str = "TANDEM_LOAD_SECONDS";
+const LOAD_SECONDS_ENV_VAR: &str = "TANDEM_LOAD_SECONDS";
+
+pub(crate) fn load_duration() -> Result<Duration> {
+    let seconds = std::env::var(LOAD_SECONDS_ENV_VAR).map_or(Ok(60), |it| it.parse());
+    Ok(Duration::from_secs(seconds.context(LOAD_SECONDS_ENV_VAR)?))
+}
 
 pub(crate) fn one_second_vrrp_router() -> RouterSpec {
     router().vrrp_interval_ms(1_000)
@@ -109,30 +114,30 @@ fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let seconds = std::env::var(CPU_LOAD_SECONDS_ENV_VAR)
-        .map_or(Ok(60), |it| it.parse())
-        .context(CPU_LOAD_SECONDS_ENV_VAR)?;
-    let span = Duration::from_secs(seconds);
+    let span = load_duration()?;
     let threads = 4 * std::thread::available_parallelism()?.get();
-    under_load(one_second_vrrp_router(), 10).run(sandbox, |pair, active, load| {
-        wait_for_liveness_probes(pair, active.other())?;
-        let (end, is_over) = (wait::monotonic_now() + span, AtomicBool::new(false));
-        std::thread::scope(|scope| {
-            for _ in 0..threads {
-                scope.spawn(|| {
-                    while wait::monotonic_now() < end && !is_over.load(Ordering::Relaxed) {
-                        std::hint::spin_loop();
-                    }
-                });
-            }
-            let result = pair.expect_no_failover(active, span);
-            is_over.store(true, Ordering::Relaxed);
-            result
-        })?;
-        expect_no_takeover(pair, active.other())?;
-        load.wait_until_flowing()?;
-        load.stop_and_verify()
-    })
+    under_load(one_second_vrrp_router().switched_ha_link_only(), 10).run(
+        sandbox,
+        |pair, active, load| {
+            wait_for_liveness_probes(pair, active.other())?;
+            let (end, is_over) = (wait::monotonic_now() + span, AtomicBool::new(false));
+            std::thread::scope(|scope| {
+                for _ in 0..threads {
+                    scope.spawn(|| {
+                        while wait::monotonic_now() < end && !is_over.load(Ordering::Relaxed) {
+                            std::hint::spin_loop();
+                        }
+                    });
+                }
+                let result = pair.expect_no_failover(active, span);
+                is_over.store(true, Ordering::Relaxed);
+                result
+            })?;
+            expect_no_takeover(pair, active.other())?;
+            load.wait_until_flowing()?;
+            load.stop_and_verify()
+        },
+    )
 }
 
 fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Takeovers after a refused heartbeat or a lost HA carrier, and the same evidence from a running peer.
+//! Takeovers after a late or refused heartbeat or a lost HA carrier, and the same evidence from a running peer.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use lab::harness::{Case, case};
 use lab::host::NetChange;
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
-use lab::site::Fault;
+use lab::site::{Fault, RouterSpec};
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
@@ -26,6 +26,7 @@ use crate::detection::{expect_no_takeover, one_second_vrrp_router, wait_for_live
 pub(crate) const CASES: &[Case] = &[
     case!(crash_is_detected_by_the_closed_socket).mark_as_slow(),
     case!(power_loss_is_detected_by_the_lost_carrier),
+    case!(power_loss_behind_a_switch_is_detected_by_unanswered_pings),
     case!(pulled_cable_of_a_stalled_node_causes_no_failover_while_its_kernel_answers),
     case!(flapping_ha_links_cause_no_failover_on_saturated_cores)
         .mark_as_slow()
@@ -36,7 +37,7 @@ pub(crate) const CASES: &[Case] = &[
 /// The least time from the heartbeat timeout to a takeover without fast detection.
 const ORDINARY_CONFIRMATION_NS: u64 = 75_000_000;
 /// The time after which the standby has forgotten a gap in the heartbeats, and is the quickest to take over.
-const DELAY_HISTORY: Duration = Duration::from_secs(11);
+pub(crate) const DELAY_HISTORY: Duration = Duration::from_secs(11);
 
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::launch(sandbox, one_second_vrrp_router())?;
@@ -53,8 +54,11 @@ fn keep_direct_ha_link(text: &str) -> String {
 
 /// Checks that `fail` leads to a takeover without the ordinary confirmation. Late heartbeats on a busy machine turn fast
 /// detection off, so one of four attempts is enough.
-fn expect_fast_takeover(sandbox: &Sandbox, fail: impl Fn(&Pair, Side) -> Result<()>) -> Result<()> {
-    let spec = one_second_vrrp_router().edit_node_toml(keep_direct_ha_link);
+fn expect_fast_takeover(
+    sandbox: &Sandbox,
+    spec: RouterSpec,
+    fail: impl Fn(&Pair, Side) -> Result<()>,
+) -> Result<()> {
     let (mut pair, mut active) = Pair::launch(sandbox, spec)?;
     if pair
         .log_tail(Member::Node(active), 1_000)
@@ -92,17 +96,29 @@ fn expect_fast_takeover(sandbox: &Sandbox, fail: impl Fn(&Pair, Side) -> Result<
 }
 
 fn crash_is_detected_by_the_closed_socket(sandbox: &Sandbox) -> Result<()> {
-    expect_fast_takeover(sandbox, |pair, active| {
+    let spec = one_second_vrrp_router().edit_node_toml(keep_direct_ha_link);
+    expect_fast_takeover(sandbox, spec, |pair, active| {
         pair.signal(Member::Node(active), Signal::SIGKILL)
     })
 }
 
+fn halt(pair: &Pair, side: Side) -> Result<()> {
+    pair.signal(Member::Node(side), Signal::SIGSTOP)?;
+    pair.network.cut_all_node_links(side)?;
+    Ok(())
+}
+
 fn power_loss_is_detected_by_the_lost_carrier(sandbox: &Sandbox) -> Result<()> {
-    expect_fast_takeover(sandbox, |pair, active| {
-        pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-        pair.network.cut_all_node_links(active)?;
-        Ok(())
-    })
+    let spec = one_second_vrrp_router().edit_node_toml(keep_direct_ha_link);
+    expect_fast_takeover(sandbox, spec, halt)
+}
+
+fn power_loss_behind_a_switch_is_detected_by_unanswered_pings(sandbox: &Sandbox) -> Result<()> {
+    expect_fast_takeover(
+        sandbox,
+        one_second_vrrp_router().switched_ha_link_only(),
+        halt,
+    )
 }
 
 fn pulled_cable_of_a_stalled_node_causes_no_failover_while_its_kernel_answers(

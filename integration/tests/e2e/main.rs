@@ -40,6 +40,7 @@ mod members;
 mod membership;
 mod not_a_file;
 mod operator;
+mod pauses;
 mod processors;
 mod quiet_machine;
 mod robustness;
@@ -81,6 +82,7 @@ const SUITES: &[Suite] = &[
     ("fabric", fabric::CASES),
     ("failover", failover::CASES),
     ("fast_detection", fast_detection::CASES),
+    ("pauses", pauses::CASES),
     ("timeline", timeline::CASES),
     ("firewall_review", firewall_review::CASES),
     ("large_configs", large_configs::CASES),

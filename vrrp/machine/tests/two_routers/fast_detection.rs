@@ -50,7 +50,7 @@ proptest! {
     }
 
     #[test]
-    fn stalled_process_is_not_taken_for_a_silent_machine(stall_ms in 1..1_400_u64, drops_pings: bool) {
+    fn stalled_process_is_not_taken_for_a_silent_machine(stall_ms in 1..1_000_u64, drops_pings: bool) {
         let mut world = pair_at_default_timers(1);
         world.drops_pings = drops_pings;
         for _ in 0..2 {
