@@ -1,13 +1,13 @@
 //! The nodes' own connections: their Linux, time, notifications, dynamic DNS, certificates and backups.
 
-mod backups;
-mod certificates;
+pub(crate) mod backups;
+pub(crate) mod certificates;
 mod linux;
-mod names;
-mod notifications;
+pub(crate) mod names;
+pub(crate) mod notifications;
 mod rollout;
-mod servers;
-mod time;
+pub(crate) mod servers;
+pub(crate) mod time;
 
 use anyhow::Result;
 use integration::{Pair, STATIC_UPLINK_SETUP};
@@ -53,7 +53,7 @@ fn site() -> RouterSpec {
 /// Starts the pair of the manual, which has certificates and no witness, and the provider's servers. Node a is active.
 fn start(sandbox: &Sandbox, router: RouterSpec) -> Result<(Pair, Servers)> {
     let mut pair = Pair::bootstrap(sandbox, router)?;
-    let servers = Servers::start(&pair, sandbox.directory())?;
+    let servers = Servers::start(&pair.network.server, sandbox.directory())?;
     pair.join_second_node()?;
     pair.wait_until_active(Side::A)?;
     Ok((pair, servers))

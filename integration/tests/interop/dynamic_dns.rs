@@ -72,7 +72,10 @@ fn name_follows_a_dhcp_lease_through_a_server_outage_and_a_takeover(
             format!("--port=0 --dhcp-range={address},{address} --dhcp-option=6,{NAME_SERVER}");
         start_dnsmasq(&pair.network.server, home, &options)
     };
-    let (named, mut provider) = (start_named(&pair, home)?, lease(&pair, "203.0.113.50")?);
+    let (named, mut provider) = (
+        start_named(&pair.network.server, home)?,
+        lease(&pair, "203.0.113.50")?,
+    );
     let active = pair.start_and_wait()?;
     wait_for_record(&pair, "203.0.113.50")?;
     reconnect(&pair, active.other(), (1, "active node"))?;
@@ -92,7 +95,7 @@ fn name_follows_a_dhcp_lease_through_a_server_outage_and_a_takeover(
         wait_for_uplink(&pair, active.other(), "wan", &expected)?;
         pair.wait_for_alarm(active, "hook-failed")?;
     }
-    let _named = start_named(&pair, home)?;
+    let _named = start_named(&pair.network.server, home)?;
     wait_for_record(&pair, "203.0.113.52")?;
     wait_until_hook_alarm_clears(&pair, active)?;
     ensure!(
@@ -128,7 +131,7 @@ fn name_follows_the_uplink_in_use_and_is_restored_after_two_active_nodes(
     options.vlan = 7;
     let (_provider, _named) = (
         start_provider(&pair.network, options)?,
-        start_named(&pair, home)?,
+        start_named(&pair.network.server, home)?,
     );
     let change_probe_address = |pair: &Pair, verb| {
         run_on_host(
@@ -197,7 +200,7 @@ fn hooks_follow_a_pppoe_address_and_a_delegated_prefix(sandbox: &Sandbox) -> Res
     (options.vlan, options.resolver) = (7, Some(NAME_SERVER));
     let (provider, _named) = (
         start_provider(&pair.network, options)?,
-        start_named(&pair, home)?,
+        start_named(&pair.network.server, home)?,
     );
     let mut options = Ipv6ProviderOptions::new("2001:db8:100::/56".parse()?);
     options.addressing = UplinkAddressing::LinkLocalOnly;

@@ -25,6 +25,7 @@ mod protocols;
 mod providers;
 mod session_records;
 mod shaping;
+mod signed_resolver;
 mod site;
 mod site_settings;
 mod sites;

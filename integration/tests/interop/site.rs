@@ -80,7 +80,11 @@ use scripted::{
     sole_uplink_without_transit_is_reported, wan_dhcp_lease_survives_a_clock_step,
     wan_dhcp_lease_survives_an_ha_link_cut,
 };
-use soak::{soak_of_the_broadband_site, soak_of_the_extended_site};
+use soak::{
+    all_features_of_the_broadband_site_survive_takeovers,
+    all_features_of_the_extended_site_survive_takeovers, soak_of_the_broadband_site,
+    soak_of_the_extended_site,
+};
 pub(crate) use timeline::{elapsed_since, log_event};
 pub(crate) use topology::{Dnsmasq, HOST_DEVICE, host_on};
 use upgrade::upgrade_from_5876670c_keeps_connections_and_leases;
@@ -95,6 +99,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(soak_of_the_broadband_site)
         .mark_as_slow()
         .with_timeout(LONG_CASE_TIMEOUT.saturating_mul(2)),
+    case!(all_features_of_the_extended_site_survive_takeovers).mark_as_slow(),
+    case!(all_features_of_the_broadband_site_survive_takeovers).mark_as_slow(),
     case!(upgrade_from_5876670c_keeps_connections_and_leases).mark_as_slow(),
     case!(dead_provider_causes_no_failover)
         .mark_as_slow()

@@ -21,13 +21,10 @@ use crate::gateway::run_on_host;
 /// A name that a batch file or a pattern would misread.
 const DIRECTORY: &str = "new \"site\" [1]*";
 
-/// Starts both servers, and commits them with a new recipient.
-fn add_destinations(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
-    let home = servers.home.display();
-    mount_private_run_dir()?;
+/// Starts OpenSSH's server for the key in `notes`, the output of `show backup`. It needs a private `/run`.
+pub(crate) fn start_sftp_server(servers: &Servers, notes: &str) -> Result<Process> {
     fs::create_dir("/run/sshd")?;
     fs::create_dir(servers.home.join(DIRECTORY))?;
-    run_on_host(&servers.host, &format!("age-keygen -o {home}/key.txt"))?;
     let keygen = ["-q", "-t", "ed25519", "-N", "", "-f", "/run/key"];
     ensure!(
         std::process::Command::new("ssh-keygen")
@@ -35,27 +32,31 @@ fn add_destinations(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
             .status()?
             .success()
     );
-    let notes = pair.run_cli(Side::B, &["show", "backup"])?.text;
     let client_key = notes
         .lines()
         .find_map(|it| it.split_once("SFTP server: "))
         .context("no key is shown")?
         .1;
     let config = "HostKey /run/key\nAuthorizedKeysFile HOME/keys\nStrictModes no\nPidFile none\nSubsystem sftp internal-sftp\n";
-    let sshd = servers.spawn(
+    servers.spawn(
         "sshd -D -e -f HOME/sshd.conf",
         &[("sshd.conf", config), ("keys", client_key)],
-    )?;
-    let processes = [sshd, servers.start_receivers()?];
+    )
+}
 
+/// Creates the key that decrypts the backups, and returns the setting of its recipient.
+pub(crate) fn create_recipient(servers: &Servers) -> Result<String> {
+    let home = servers.home.display();
+    run_on_host(&servers.host, &format!("age-keygen -o {home}/key.txt"))?;
     let recipient = run_on_host(&servers.host, &format!("age-keygen -y {home}/key.txt"))?;
-    pair.commit_settings(
-        Side::A,
-        &[&format!(
-            "access-management backup-recipient {}",
-            recipient.trim()
-        )],
-    )?;
+    Ok(format!(
+        "access-management backup-recipient {}",
+        recipient.trim()
+    ))
+}
+
+/// The settings below `system` for both servers.
+pub(crate) fn destination_settings(servers: &Servers) -> Result<String> {
     let sftp = format!(
         "backup sftp nas server {HOST}
         backup sftp nas user root
@@ -64,12 +65,30 @@ fn add_destinations(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
         config::quote(&servers.home.join(DIRECTORY).to_string_lossy()),
         fs::read_to_string("/run/key.pub")?.trim()
     );
-    commit_system(pair, Side::A, &(sftp + &servers.https("backup https dav")))?;
+    Ok(sftp + &servers.https("backup https dav"))
+}
+
+/// Starts both servers, and commits them with a new recipient.
+fn add_destinations(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
+    mount_private_run_dir()?;
+    let notes = pair.run_cli(Side::B, &["show", "backup"])?.text;
+    let processes = [
+        start_sftp_server(servers, &notes)?,
+        servers.start_receivers()?,
+    ];
+    pair.commit_settings(Side::A, &[&create_recipient(servers)?])?;
+    commit_system(pair, Side::A, &destination_settings(servers)?)?;
     Ok(processes)
 }
 
-/// Waits until both servers have an encrypted backup that contains `text`.
 fn wait_for_backups(servers: &Servers, text: &str) -> Result<()> {
+    wait::until_true(&format!("backups with {text}"), || {
+        has_backups(servers, text)
+    })
+}
+
+/// Whether both servers have an encrypted backup that contains `text`.
+pub(crate) fn has_backups(servers: &Servers, text: &str) -> Result<bool> {
     let decrypt = |file: &PathBuf| {
         let mut age = std::process::Command::new("age");
         let output = age
@@ -79,19 +98,17 @@ fn wait_for_backups(servers: &Servers, text: &str) -> Result<()> {
             .output()?;
         anyhow::Ok(String::from_utf8(output.stdout)?.contains(text))
     };
-    wait::until_true(&format!("backups with {text}"), || {
-        let (upload, copy) = (
-            servers.received("upload")?.pop().context("no upload")?,
-            servers.home.join("upload"),
-        );
-        fs::write(&copy, string_field(&upload, "text"))?;
-        let path = string_field(&upload, "path");
-        let stored = servers
-            .home
-            .join(DIRECTORY)
-            .join(path.rsplit('/').next().unwrap_or_default());
-        Ok(decrypt(&copy)? && decrypt(&stored)?)
-    })
+    let (upload, copy) = (
+        servers.received("upload")?.pop().context("no upload")?,
+        servers.home.join("upload"),
+    );
+    fs::write(&copy, string_field(&upload, "text"))?;
+    let path = string_field(&upload, "path");
+    let stored = servers
+        .home
+        .join(DIRECTORY)
+        .join(path.rsplit('/').next().unwrap_or_default());
+    Ok(decrypt(&copy)? && decrypt(&stored)?)
 }
 
 pub(super) fn backups_follow_commits_and_a_download_restores_a_new_pair(

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::{Pair, wait};
@@ -17,13 +18,16 @@ use super::{commit_system, site, start};
 use crate::dynamic_dns::recipe::{NAME_SERVER, wait_for_record};
 use crate::gateway::run_on_host;
 
-const NAME: &str = "office.example.net";
+pub(crate) const NAME: &str = "office.example.net";
+const USUAL_LIFETIME: Duration = Duration::from_hours(90 * 24);
 
-/// Starts Pebble, and saves its root as `root.crt`.
-fn start_pebble(servers: &Servers) -> Result<Process> {
+/// Starts Pebble, whose certificates have this `lifetime`, and saves its root as `root.crt`.
+pub(crate) fn start_pebble(servers: &Servers, lifetime: Duration) -> Result<Process> {
+    let lifetime_s = lifetime.as_secs();
     let config = format!(
         r#"{{"pebble": {{"listenAddress": "{NAME_SERVER}:14000", "managementListenAddress": "{NAME_SERVER}:15000",
-        "certificate": "HOME/server.crt", "privateKey": "HOME/server.key", "httpPort": 80, "tlsPort": 443}}}}"#
+        "certificate": "HOME/server.crt", "privateKey": "HOME/server.key", "httpPort": 80, "tlsPort": 443,
+        "certificateValidityPeriod": {lifetime_s}}}}}"#
     );
     let line = format!(
         "env PEBBLE_VA_NOSLEEP=1 pebble -config HOME/pebble.json -dnsserver {NAME_SERVER}:53"
@@ -37,7 +41,7 @@ fn start_pebble(servers: &Servers) -> Result<Process> {
     Ok(pebble)
 }
 
-fn acme_settings(servers: &Servers) -> String {
+pub(crate) fn acme_settings(servers: &Servers) -> String {
     let (url, authority) = (
         format!("url https://{HOST}:14000/dir"),
         format!("ca-certificate {}", servers.authority),
@@ -52,13 +56,18 @@ fn acme_settings(servers: &Servers) -> String {
     lines.map(|it| format!("api acme {it}\n")).concat()
 }
 
-/// Waits until a client on the LAN that trusts only the file `trusted` gets the page of `host`. Returns the certificates.
-fn served(pair: &Pair, servers: &Servers, (host, trusted): (&str, &str)) -> Result<String> {
-    let trusted = servers.home.join(trusted);
-    let line = format!(
+/// The command by which a client on the LAN that trusts only the file `trusted` gets the page of `host`. It prints the
+/// certificates.
+pub(crate) fn page_command(servers: &Servers, (host, trusted): (&str, &str)) -> String {
+    format!(
         "curl -qsf -m 5 --noproxy * --cacert {} --connect-to ::{LAN_GATEWAY}: -o /dev/null -w %{{certs}} https://{host}/",
-        trusted.display()
-    );
+        servers.home.join(trusted).display()
+    )
+}
+
+/// Waits until [`page_command`] succeeds, and returns the certificates.
+fn served(pair: &Pair, servers: &Servers, host_and_trusted: (&str, &str)) -> Result<String> {
+    let line = page_command(servers, host_and_trusted);
     wait::until(&line, || run_on_host(&pair.network.client, &line).map(Some))
 }
 
@@ -78,7 +87,10 @@ pub(super) fn both_nodes_serve_an_ordered_and_an_uploaded_certificate(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, servers) = start_with_page(sandbox)?;
-    let (_pebble, address) = (start_pebble(&servers)?, LAN_GATEWAY.to_string());
+    let (_pebble, address) = (
+        start_pebble(&servers, USUAL_LIFETIME)?,
+        LAN_GATEWAY.to_string(),
+    );
     commit_system(
         &pair,
         Side::A,
@@ -89,7 +101,7 @@ pub(super) fn both_nodes_serve_an_ordered_and_an_uploaded_certificate(
     let ordered = served(&pair, &servers, (NAME, "root.crt"))?;
     served(&pair, &servers, (&address, "tandem.crt"))?;
     let http = SocketAddr::from((WAN_ADDRESS, 80));
-    let timeout = std::time::Duration::from_secs(1);
+    let timeout = Duration::from_secs(1);
     ensure!(
         servers
             .host
@@ -141,7 +153,7 @@ pub(super) fn an_order_by_dns_outlasts_a_hung_authority_and_its_node(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, servers) = start_with_page(sandbox)?;
-    let pebble = start_pebble(&servers)?;
+    let pebble = start_pebble(&servers, USUAL_LIFETIME)?;
     pebble.suspend()?;
     commit_system(
         &pair,

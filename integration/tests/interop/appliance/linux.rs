@@ -192,7 +192,7 @@ pub(super) fn both_nodes_reach_the_internet_by_dhcp_and_by_pppoe(sandbox: &Sandb
                 .setup(&options)
                 .edit_config(|it| it.replace("(hidden)", PASSWORD)),
         )?;
-        let _servers = Servers::start(&pair, home)?;
+        let _servers = Servers::start(&pair.network.server, home)?;
         let leases = format!(
             "--port=0 --dhcp-range={WAN_ADDRESS},{WAN_ADDRESS} --dhcp-option=6,{NAME_SERVER}"
         );

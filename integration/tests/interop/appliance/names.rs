@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::reply::string_field;
-use integration::{Pair, wait};
+use integration::wait;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use nix::sys::signal::Signal;
@@ -13,7 +13,12 @@ use super::servers::{HOST, PASSWORD, Servers, check_no_secret_is_shown};
 use super::{commit_system, site, start, wait_for_state};
 use crate::dynamic_dns::recipe::{NAME_SERVER, wait_for_record};
 
-fn add_names(pair: &Pair, servers: &Servers) -> Result<()> {
+/// The names that the provider and BIND keep.
+pub(crate) const NAMES: [&str; 2] = ["branch.example.org", "office.example.net"];
+
+/// The settings below `system` that update [`NAMES`].
+pub(crate) fn name_settings(servers: &Servers) -> Result<String> {
+    let [branch, office] = NAMES;
     let provider = [
         &format!("url https://{HOST}"),
         &format!("ca-certificate {}", servers.authority),
@@ -21,19 +26,15 @@ fn add_names(pair: &Pair, servers: &Servers) -> Result<()> {
         &format!("password {PASSWORD}"),
     ];
     let provider = provider
-        .map(|it| format!("dynamic-dns branch.example.org dyndns2 {it}\n"))
+        .map(|it| format!("dynamic-dns {branch} dyndns2 {it}\n"))
         .concat();
-    commit_system(
-        pair,
-        Side::A,
-        &(provider + &servers.nsupdate("dynamic-dns office.example.net")?),
-    )
+    Ok(provider + &servers.nsupdate(&format!("dynamic-dns {office}"))?)
 }
 
 pub(super) fn names_follow_the_address_by_both_protocols(sandbox: &Sandbox) -> Result<()> {
     let (pair, servers) = start(sandbox, site())?;
     let _receivers = servers.start_receivers()?;
-    add_names(&pair, &servers)?;
+    commit_system(&pair, Side::A, &name_settings(&servers)?)?;
     wait_for_record(&pair, "203.0.113.1")?;
     let update = servers.wait_for("dyndns2", 1)?;
     ensure!(
@@ -81,7 +82,7 @@ pub(super) fn an_update_outlasts_a_hung_provider_and_its_node(sandbox: &Sandbox)
     let _receivers = servers.start_receivers()?;
     servers.set_hanging(true)?;
     servers.named.suspend()?;
-    add_names(&pair, &servers)?;
+    commit_system(&pair, Side::A, &name_settings(&servers)?)?;
     wait_for_state(&pair, Side::B, "dynamic-dns", (2, "failed"))?;
     servers.wait_for("held dyndns2", 2)?;
     pair.power_off(Side::A)?;

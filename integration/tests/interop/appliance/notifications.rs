@@ -21,21 +21,22 @@ use crate::gateway::run_on_host;
 const LONGEST_ALARM_DELAY: Duration = Duration::from_secs(36);
 const HOSTILE_NAME: &str = "pc\r\nBcc: x@example.org\r\n.\r\n<!channel> \"},{ $(id) Küche";
 
-/// Starts the receivers, and commits one of each kind.
-fn add_receivers(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
+pub(crate) fn start_trap_receiver(servers: &Servers) -> Result<Process> {
     let users = format!(
         "createUser office SHA-256 {PASSWORD} AES {PASSWORD}\nauthUser log office priv\nauthCommunity log {PASSWORD}\n"
     );
     let line = format!(
         "env MIBS= SNMP_PERSISTENT_DIR=HOME/snmp snmptrapd -f -n -C -c HOME/traps.conf -On -Lo udp:{NAME_SERVER}:162"
     );
-    let processes = [
-        servers.start_receivers()?,
-        servers.spawn(&line, &[("traps.conf", &users)])?,
-    ];
+    let process = servers.spawn(&line, &[("traps.conf", &users)])?;
     wait::until_true("snmptrapd", || {
-        Ok(processes[1].log_tail(20).contains("NET-SNMP version"))
+        Ok(process.log_tail(20).contains("NET-SNMP version"))
     })?;
+    Ok(process)
+}
+
+/// The settings below `system` for one receiver of each kind.
+pub(crate) fn receiver_settings(servers: &Servers) -> String {
     let mail = [
         &format!("server {HOST}"),
         &format!("ca-certificate {}", servers.authority),
@@ -53,14 +54,20 @@ fn add_receivers(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
         notifications snmp-trap nms user office authentication-password {PASSWORD}
         notifications snmp-trap nms user office privacy-password {PASSWORD}"
     );
+    [mail, webhook, traps].concat()
+}
+
+/// Starts the receivers, and commits them.
+fn add_receivers(pair: &Pair, servers: &Servers) -> Result<[Process; 2]> {
+    let processes = [servers.start_receivers()?, start_trap_receiver(servers)?];
     // The load of the test machine is no cause.
     let shelf = ["alarm-shelving shelf load message-regex \"machine's|session process\""];
     pair.commit_settings(Side::A, &shelf)?;
-    commit_system(pair, Side::A, &[mail, webhook, traps].concat())?;
+    commit_system(pair, Side::A, &receiver_settings(servers))?;
     Ok(processes)
 }
 
-fn traps(servers: &Servers) -> Result<Vec<String>> {
+pub(crate) fn traps(servers: &Servers) -> Result<Vec<String>> {
     let log = fs::read_to_string(servers.home.join("snmptrapd.log"))?;
     Ok(log
         .lines()

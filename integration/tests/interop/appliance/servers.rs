@@ -17,9 +17,9 @@ pub(super) const HOST: &str = "servers.example.net";
 /// The secret of every account.
 pub(super) const PASSWORD: &str = "swordfish-9f2";
 
-pub(super) struct Servers {
+pub(crate) struct Servers {
     pub(super) home: PathBuf,
-    pub(super) host: Host,
+    pub(crate) host: Host,
     pub(super) named: Process,
     /// The value of `ca-certificate` for all servers.
     pub(super) authority: String,
@@ -27,12 +27,12 @@ pub(super) struct Servers {
 
 impl Servers {
     /// Starts BIND, and issues the certificate of the other servers.
-    pub(super) fn start(pair: &Pair, home: &Path) -> Result<Self> {
-        install_recipe(pair, home)?;
+    pub(crate) fn start(host: &Host, home: &Path) -> Result<Self> {
+        install_recipe(host, home)?;
         let mut servers = Self {
             home: home.to_owned(),
-            host: pair.network.server.clone(),
-            named: start_named(pair, home)?,
+            host: host.clone(),
+            named: start_named(host, home)?,
             authority: String::new(),
         };
         servers.issue("ca", "-subj /CN=ca")?;
@@ -94,7 +94,7 @@ impl Servers {
     }
 
     /// Starts the SMTP and the HTTPS server.
-    pub(super) fn start_receivers(&self) -> Result<Process> {
+    pub(crate) fn start_receivers(&self) -> Result<Process> {
         let script = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../integration/tests/interop/appliance/receivers.py"
@@ -118,7 +118,7 @@ impl Servers {
         }?)
     }
 
-    pub(super) fn received(&self, kind: &str) -> Result<Vec<Value>> {
+    pub(crate) fn received(&self, kind: &str) -> Result<Vec<Value>> {
         let text = fs::read_to_string(self.home.join("received.jsonl"))?;
         let all = text
             .lines()
@@ -135,7 +135,7 @@ impl Servers {
     }
 
     /// The settings below `parent` for updates of BIND.
-    pub(super) fn nsupdate(&self, parent: &str) -> Result<String> {
+    pub(crate) fn nsupdate(&self, parent: &str) -> Result<String> {
         let key = fs::read_to_string(self.home.join("office.key"))?;
         let secret = key.split('"').nth(3).context("the key has no secret")?;
         let lines = [

@@ -1,7 +1,8 @@
 //! chrony as the provider's server, on both nodes, and as a client on the LAN. None of them sets the clock.
 
 use std::fs;
-use std::process::Command;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, ensure};
@@ -18,11 +19,16 @@ use super::servers::{HOST, Servers};
 use super::{site, start, wait_for_state};
 use crate::dhcp::programs::Dhclient;
 
-const SETTINGS: [&str; 2] = [
+pub(crate) const SETTINGS: [&str; 2] = [
     "router pair node a device-interface lan network-interface lan ntp-server true",
     "router pair system time server servers.example.net",
 ];
 
+/// The keys of `node.toml` for [`start_chrony_on`].
+pub(crate) const NODE_KEYS: &str =
+    "chrony-socket = 'chrony/socket'\nchrony-sources = 'chrony/tandem.sources'";
+
+/// The command needs a private `/run`.
 fn chronyd(arguments: &[&str]) -> Result<Command> {
     static STARTED: AtomicU32 = AtomicU32::new(0);
     let pid_file = format!(
@@ -37,8 +43,20 @@ fn chronyd(arguments: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
+pub(crate) fn start_time_server(servers: &Servers) -> Result<Process> {
+    let command = chronyd(&["bindcmdaddress /", "local stratum 3", "allow"])?;
+    let log = servers.home.join("chronyd.log");
+    Ok(Process::start(&servers.host, "chronyd", command, &log)?)
+}
+
 fn start_chrony(pair: &Pair, side: Side) -> Result<Process> {
-    let home = pair.member_dir(Member::Node(side)).join("chrony");
+    let member = Member::Node(side);
+    start_chrony_on(pair.host(member), &pair.member_dir(member))
+}
+
+/// Starts the chrony of the node whose `node.toml` is in `directory`.
+pub(crate) fn start_chrony_on(host: &Host, directory: &Path) -> Result<Process> {
+    let home = directory.join("chrony");
     std::os::unix::fs::DirBuilderExt::mode(fs::DirBuilder::new().recursive(true), 0o700)
         .create(&home)?;
     // Without a known frequency, a few noisy samples would give the clock an error bound that clients refuse.
@@ -49,7 +67,7 @@ fn start_chrony(pair: &Pair, side: Side) -> Result<Process> {
         format!("sourcedir {}", home.display()),
     );
     Ok(Process::start(
-        pair.host(Member::Node(side)),
+        host,
         "chronyd",
         chronyd(&[&socket, &sources, &drift])?,
         &home.join("log"),
@@ -57,31 +75,22 @@ fn start_chrony(pair: &Pair, side: Side) -> Result<Process> {
 }
 
 /// Whether `server` gives `host` a time that chrony accepts.
-fn gets_time(host: &Host, server: impl std::fmt::Display) -> Result<bool> {
-    let client = chronyd(&[
+pub(crate) fn gets_time(host: &Host, server: impl std::fmt::Display) -> Result<bool> {
+    let mut client = chronyd(&[
         "-Q",
         "-t",
         "3",
         "bindcmdaddress /",
         &format!("server {server} iburst maxsamples 1"),
     ])?;
+    client.stderr(Stdio::null());
     Ok(host.spawn(client)?.wait()?.success())
 }
 
 fn start_site(sandbox: &Sandbox) -> Result<(Pair, Servers, [Process; 3])> {
-    let (pair, servers) = start(
-        sandbox,
-        site()
-            .node_keys("chrony-socket = 'chrony/socket'\nchrony-sources = 'chrony/tandem.sources'"),
-    )?;
+    let (pair, servers) = start(sandbox, site().node_keys(NODE_KEYS))?;
     crate::gateway::local_services::mount_private_run_dir()?;
-    let upstream = chronyd(&["bindcmdaddress /", "local stratum 3", "allow"])?;
-    let upstream = Process::start(
-        &servers.host,
-        "chronyd",
-        upstream,
-        &servers.home.join("chronyd.log"),
-    )?;
+    let upstream = start_time_server(&servers)?;
     let daemons = [
         start_chrony(&pair, Side::A)?,
         start_chrony(&pair, Side::B)?,

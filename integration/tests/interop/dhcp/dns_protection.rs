@@ -1,18 +1,16 @@
 //! Block lists, private addresses in public answers, DNSSEC and DNS over TLS.
 
-use std::process::Command;
-
-use anyhow::{Result, ensure};
-use integration::{Pair, packages};
-use lab::process::Process;
+use anyhow::Result;
+use integration::Pair;
 use lab::sandbox::Sandbox;
 use lab::site::Fault;
-use lab::topology::pair_witness::LAN_GATEWAY;
+use lab::topology::pair_witness::{LAN_GATEWAY, SERVER};
 
 use super::dns::wait_for_empty_answer;
 use super::prepare_pair;
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::STATIC_UPLINK_CONFIG;
+use crate::signed_resolver::SignedResolver;
 use crate::site::web_server::WebServer;
 
 const PUBLIC: &str = "203.0.113.80";
@@ -69,55 +67,18 @@ router pair dns block-list elsewhere interface wan
     )
 }
 
-/// Signs the zone `example`, and then changes the addresses of `forged` and `clock`. Prints its DS record.
-const SIGN_ZONE: &str = r#"set -e
-printf '%s\n' '$TTL 60' '@ SOA ns root 1 60 60 60 60' '@ NS ns' 'ns A 203.0.113.10' 'www A 203.0.113.80' \
-    'forged A 203.0.113.66' 'clock A 203.0.113.66' >zone
-key=$(dnssec-keygen -q -a ECDSAP256SHA256 -f KSK example)
-dnssec-signzone -q -S -z -o example zone >/dev/null
-sed -i s/203.0.113.66/203.0.113.80/ zone.signed
-openssl req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=dns.example \
-    -addext subjectAltName=DNS:dns.example -out tls.pem -keyout tls.key 2>/dev/null
-cat >named.conf <<END
-tls lab { cert-file "$PWD/tls.pem"; key-file "$PWD/tls.key"; };
-controls { };
-options { directory "$PWD"; pid-file none; session-keyfile none; dnssec-validation no; allow-recursion { any; };
-    listen-on port 853 tls lab { any; }; listen-on-v6 { none; }; };
-zone "example" { type primary; file "zone.signed"; };
-END
-dnssec-dsfromkey -2 "$key" | awk '{ print "example," $4 "," $5 "," $6 "," $7 }'
-"#;
-
 pub(super) fn answers_by_tls_are_validated_except_for_the_time_server(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let mut pair = prepare_pair(sandbox, STATIC_UPLINK_CONFIG, "")?;
-    let home = pair.directory().join("named");
-    std::fs::create_dir(&home)?;
-    let signed = Command::new("sh")
-        .args(["-c", SIGN_ZONE])
-        .current_dir(&home)
-        .output()?;
-    ensure!(signed.status.success(), "{signed:?}");
-    let mut named = Command::new(packages::find_program("named")?);
-    named
-        .args(["-g", "-n", "1", "-c"])
-        .arg(home.join("named.conf"));
-    let _named = Process::start(
-        &pair.network.server,
-        "named",
-        named,
-        &pair.directory().join("named.log"),
-    )?;
+    let resolver = SignedResolver::start(&pair.network.server, pair.directory(), SERVER)?;
     let active = pair.start_and_wait()?;
-    let server = "router pair dns tls-server 203.0.113.10";
-    let certificate = std::fs::read_to_string(home.join("tls.pem"))?.replace('\n', "");
+    let server = format!("router pair dns tls-server {SERVER}");
     let settings = format!(
-        "{server} host-name dns.example\n{server} ca-certificate {certificate:?}\nrouter pair dns dnssec true\n\
-         router pair dns trust-anchor {}router pair system time server clock.example\n\
+        "{}router pair system time server clock.example\n\
          router pair node a device-interface lan network-interface lan dns-forwarder true\n\
          router pair node b device-interface lan network-interface lan dns-forwarder true",
-        String::from_utf8(signed.stdout)?
+        resolver.settings
     );
     pair.commit_settings(active, &settings.lines().collect::<Vec<_>>())?;
     for fault in [None, Some(Fault::Switchover)] {

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use integration::{Pair, packages, wait};
+use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::SERVER_V6;
 
@@ -35,8 +36,7 @@ fn with_files_in(home: &Path, text: &str) -> String {
 }
 
 /// Writes the scripts `update-dns` and `update-http` and the files of the name server to `home`.
-pub(crate) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
-    let server = &pair.network.server;
+pub(crate) fn install_recipe(server: &Host, home: &Path) -> Result<()> {
     run_on_host(server, &format!("ip address add {NAME_SERVER}/32 dev lo"))?;
     for (name, script) in [
         ("update-dns", include_str!("update-dns.sh")),
@@ -72,12 +72,11 @@ pub(crate) fn install_recipe(pair: &Pair, home: &Path) -> Result<()> {
     )?)
 }
 
-pub(crate) fn start_named(pair: &Pair, home: &Path) -> Result<Process> {
+pub(crate) fn start_named(server: &Host, home: &Path) -> Result<Process> {
     let mut command = Command::new(packages::find_program("named")?);
     command
         .args(["-g", "-n", "1", "-c"])
         .arg(home.join("named.conf"));
-    let server = &pair.network.server;
     let named = Process::start(server, "named", command, &home.join("named.log"))?;
     wait_for_dns_answer(
         server,

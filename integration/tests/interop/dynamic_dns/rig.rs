@@ -44,7 +44,7 @@ pub(super) fn prepare_pair(sandbox: &Sandbox, lines: &str, hooks: &str) -> Resul
         .more_config(lines)
         .node_sections(hooks);
     let pair = Pair::build(sandbox, spec)?;
-    install_recipe(&pair, sandbox.directory())?;
+    install_recipe(&pair.network.server, sandbox.directory())?;
     Ok(pair)
 }
 

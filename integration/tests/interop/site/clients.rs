@@ -25,7 +25,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The error for a reply that no injected fault can explain, such as corrupt data. It fails the run at once.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct InvalidReplyError(String);
+pub(super) struct InvalidReplyError(pub(super) String);
 
 pub(crate) struct Client {
     attempt_interval: Duration,
@@ -55,7 +55,7 @@ pub(super) struct ClientResults {
 impl Client {
     /// Creates a client that calls `attempt` after each `pause`. An attempt uses the service once, and gives up within
     /// a few seconds.
-    fn new(
+    pub(super) fn new(
         attempt_interval: Duration,
         attempt: impl FnMut() -> Result<()> + Send + 'static,
     ) -> Self {

@@ -15,7 +15,7 @@ use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use super::block_list::BLOCK_LISTED_ADDRESS;
 use super::broadband::{STATIC_HOST_INTERFACE_ID, delegated_address};
 use super::layout::{
-    INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, SOURCE_NAT_RULE_PUBLIC_ADDRESS,
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, Lan, SOURCE_NAT_RULE_PUBLIC_ADDRESS,
 };
 use super::machine::SSH_PORT;
 use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
@@ -112,14 +112,20 @@ impl DeniedTraffic {
             lan, static_host, ..
         } = topology.first_lan()?;
         for peer in topology.tunnel_peers() {
-            for (host, port) in [(STATIC_HOST_NUMBER, DISCARD_PORT), (1, SSH_PORT)] {
-                self.spawn_sender(&peer.host, (lan.address(host), port).into())?;
-            }
+            self.start_traffic_from_tunnel(&peer.host, *lan)?;
             // With this address, the detectors of the Internet host see what an uplink has carried.
             topology
                 .internet
                 .add_address("lo", format!("{}/32", peer.inner_address))?;
             self.spawn_sender(static_host, (peer.inner_address, CHARGEN_PORT).into())?;
+        }
+        Ok(())
+    }
+
+    /// Starts traffic that no rule allows from `host`, which is at the far end of a tunnel, to `lan` and the router.
+    pub(super) fn start_traffic_from_tunnel(&self, host: &Host, lan: Lan) -> Result<()> {
+        for (number, port) in [(STATIC_HOST_NUMBER, DISCARD_PORT), (1, SSH_PORT)] {
+            self.spawn_sender(host, (lan.address(number), port).into())?;
         }
         Ok(())
     }
@@ -275,7 +281,7 @@ impl DeniedTraffic {
     }
 
     /// Starts a thread on `host` that alternately sends a UDP datagram and a TCP SYN to `to`.
-    fn spawn_sender(&self, host: &Host, to: SocketAddr) -> Result<()> {
+    pub(super) fn spawn_sender(&self, host: &Host, to: SocketAddr) -> Result<()> {
         let (socket, name) = (connect_udp(host, to)?, host.name().to_owned());
         let accepted = Arc::downgrade(&self.accepted_connection);
         host.spawn_thread("denied", move || {

@@ -54,6 +54,8 @@ pub(super) struct SiteSpec {
     pub(super) has_hanging_disks: bool,
     /// Whether the nodes' shared devices pad short frames and can be full. They never lose their carrier.
     pub(super) has_real_cards: bool,
+    /// Whether `node.toml` names a chrony of the test's own.
+    pub(super) has_chrony: bool,
     /// The release that runs until a member is upgraded to the binary under test.
     pub(super) release: Option<Release>,
 }
@@ -67,6 +69,7 @@ impl SiteSpec {
             uses_faketime: false,
             has_hanging_disks: false,
             has_real_cards: false,
+            has_chrony: false,
             release: None,
         }
     }
@@ -76,10 +79,13 @@ impl SiteSpec {
         let binary = self
             .release
             .map_or_else(|| Ok(program()), Release::binary_path)?;
-        let router = router_running(&binary)
+        let mut router = router_running(&binary)
             .named("site", "pair")
             .unbound_ha_link()
             .setup(&format!("{SETUP_OPTIONS} --wan-address dhcp"));
+        if self.has_chrony {
+            router = router.node_keys(crate::appliance::time::NODE_KEYS);
+        }
         Ok(match self.layout {
             SiteLayout::Setup => router,
             SiteLayout::Extended if self.release.is_some() => {

@@ -33,7 +33,7 @@ pub(super) const SSH_PORT: u16 = 22;
 pub(super) struct Machine {
     pub(super) member: Member,
     site: SiteSpec,
-    home: PathBuf,
+    pub(super) home: PathBuf,
     pub(super) instance: Instance,
     kernel: Option<PoweredOnState>,
     disk: TestFileSystem,
@@ -80,6 +80,18 @@ impl Machine {
 
     pub(super) fn data_directory(&self) -> &Path {
         &self.disk.path
+    }
+
+    /// Makes room for the histories at their full size.
+    pub(super) fn enlarge_disk(&self) -> Result<()> {
+        let (none, flags) = (None::<&str>, MsFlags::MS_REMOUNT);
+        Ok(mount(
+            none,
+            &self.disk.path,
+            none,
+            flags,
+            Some("size=128m"),
+        )?)
     }
 
     /// Stops the member as systemd does, and starts it with the binary under test.

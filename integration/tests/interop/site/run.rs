@@ -3,12 +3,14 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use integration::show::show_json;
 use integration::wait;
 use lab::cluster::Member;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
+use serde_json::Value;
 
 use super::clients::tcp::connect_once;
 use super::denied::DeniedTraffic;
@@ -35,9 +37,9 @@ pub(super) struct SiteRun<'a> {
     pub(super) cluster: &'a mut SiteCluster,
     pub(super) services: Services,
     status_pollers: Vec<StatusPoller>,
-    denied: DeniedTraffic,
+    pub(super) denied: DeniedTraffic,
     properties: SiteInvariantChecker,
-    commit_count: u8,
+    commit_count: u32,
 }
 
 impl<'a> SiteRun<'a> {
@@ -272,6 +274,28 @@ impl<'a> SiteRun<'a> {
         }
     }
 
+    /// Waits until `check` succeeds. A timeout reports its last error.
+    pub(super) fn await_success(
+        &mut self,
+        what: &str,
+        mut check: impl FnMut(&Self) -> Result<()>,
+    ) -> Result<()> {
+        let mut last = Ok(());
+        let outcome = self.check_invariants_until(what, STEP_TIMEOUT, |run| {
+            last = check(run);
+            last.is_ok().then_some(())
+        });
+        outcome.map_err(|error| match last {
+            Ok(()) => error,
+            Err(reason) => anyhow!("{error:#} ({what}: {reason:#})"),
+        })
+    }
+
+    /// The reply of node `side` to `show VIEW`.
+    pub(super) fn show(&self, side: Side, view: &str) -> Result<Value> {
+        show_json(&self.cluster.node(side)?.api_socket(), view)
+    }
+
     /// The status of each node that has answered since the last fault or repair.
     pub(super) fn latest_node_statuses(&self) -> Vec<NodeStatus> {
         self.status_pollers
@@ -334,8 +358,9 @@ impl<'a> SiteRun<'a> {
     /// Opens flows and commits a configuration that denies them: by a service and, if the layout has firewall rules, by
     /// a rule and an address set. Their later arrival fails the run.
     pub(super) fn commit_policy_denying_open_flows(&mut self) -> Result<()> {
+        let number = u8::try_from(self.commit_count).context("too many commits")?;
         let [by_service, by_rule, by_set] =
-            [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commit_count));
+            [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, number));
         let service = format!("config authority service denied-{}", self.commit_count);
         let tenant = self.cluster.topology.first_lan()?.lan.name;
         let mut addresses = vec![by_service];
@@ -387,12 +412,21 @@ impl<'a> SiteRun<'a> {
         Ok(())
     }
 
+    /// Commits the lines of `text`, which are below `config authority`.
+    pub(super) fn commit_settings(&mut self, text: &str) -> Result<()> {
+        let lines = text.lines().filter(|it| !it.starts_with('#'));
+        let lines: Vec<_> = lines.map(|it| format!("config authority {it}")).collect();
+        self.commit(&lines)
+    }
+
+    /// The DHCP domain name that only the latest commit has.
+    pub(super) fn committed_domain(&self) -> String {
+        format!("commit{}.test", self.commit_count)
+    }
+
     /// Starts a commit of `lines` and of a new DHCP domain name, which changes dnsmasq's hosts file.
     fn start_commit(&mut self, side: Side, lines: &[String]) -> Result<Process> {
-        self.commit_count = self
-            .commit_count
-            .checked_add(1)
-            .context("a run is limited to 255 commits")?;
+        self.commit_count += 1;
         log_event(format!(
             "COMMIT {} on node {}",
             self.commit_count,
@@ -401,11 +435,11 @@ impl<'a> SiteRun<'a> {
         let lan = self.cluster.topology.first_lan()?.lan;
         let domain = format!(
             "config authority router pair node a device-interface {} network-interface {} address {} \
-             host-service dhcp-server domain-name commit{}.test",
+             host-service dhcp-server domain-name {}",
             self.cluster.topology.layout.lan_interface(),
             lan.name,
             lan.address(1),
-            self.commit_count
+            self.committed_domain()
         );
         let mut words = vec!["shell", &domain];
         words.extend(lines.iter().map(String::as_str).chain(["commit"]));

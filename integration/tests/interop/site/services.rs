@@ -364,7 +364,7 @@ impl Services {
             &format!("DNS on {name}"),
             desk,
             &needs,
-            dns::udp_client(hosts.lan.address(1)),
+            dns::udp_client(hosts.lan.address(1), "example"),
         )?;
         let client = dns::tcp_client(hosts.lan.address(1));
         self.start_client(&format!("DNS over TCP on {name}"), desk, &needs, client)?;
@@ -394,7 +394,7 @@ impl Services {
         Ok(())
     }
 
-    fn add_tcp_clients(
+    pub(super) fn add_tcp_clients(
         &mut self,
         path: &str,
         host: &Host,

@@ -148,6 +148,19 @@ impl Topology {
         self.tunnel_peers.iter().flat_map(|it| &it.all)
     }
 
+    /// Connects a host with the address [`internet_address`] of `number`, which reaches both uplinks.
+    pub(super) fn add_internet_host(&self, name: &str, number: u8) -> Result<Host> {
+        let host = host_on(name, INTERNET_BRIDGE_NAME)
+            .address(format!("{}/24", internet_address(number)))
+            .build_on(&self.switch)?;
+        for (uplink, provider) in self.layout.uplinks().into_iter().zip(2..) {
+            for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
+                host.add_route(format!("{subnet}/24"), internet_address(provider))?;
+            }
+        }
+        Ok(host)
+    }
+
     /// The provider of the second uplink.
     pub(super) fn backup_provider(&self) -> Result<&Provider> {
         self.providers
@@ -368,6 +381,11 @@ impl Provider {
         }
         Ok(())
     }
+}
+
+/// The address with this host `number` on the network between the providers.
+pub(super) const fn internet_address(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 18, 200, number)
 }
 
 /// Gives a provider's `host` its IPv6 addresses, and routes the site's static prefixes through it.

@@ -7,7 +7,7 @@ use lab::host::Host;
 use lab::strongswan::{self, Connection, StrongSwan};
 use lab::wireguard::{self, WireGuardGo};
 
-use super::topology::{INTERNET_BRIDGE_NAME, Topology, host_on};
+use super::topology::Topology;
 use crate::gateway::run_on_host;
 
 const WIREGUARD_CONFIG: &str = "\
@@ -60,14 +60,7 @@ impl TunnelPeers {
 
 impl TunnelPeer {
     fn new(topology: &Topology, protocol: &'static str, number: u8) -> Result<Self> {
-        let host = host_on(&format!("vpn{number}"), INTERNET_BRIDGE_NAME)
-            .address(format!("198.18.200.{number}/24"))
-            .build_on(&topology.switch)?;
-        for (uplink, provider) in topology.layout.uplinks().into_iter().zip(2..) {
-            for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
-                host.add_route(format!("{subnet}/24"), format!("198.18.200.{provider}"))?;
-            }
-        }
+        let host = topology.add_internet_host(&format!("vpn{number}"), number)?;
         Ok(Self {
             protocol,
             host,

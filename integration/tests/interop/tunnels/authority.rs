@@ -1,18 +1,16 @@
 //! A certificate authority as an administrator keeps it with `openssl`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::topology::Site;
-
 /// Its files are NAME.pem and NAME.key, and its own name is `ca`.
-pub(super) struct Authority(PathBuf);
+pub(crate) struct Authority(PathBuf);
 
 impl Authority {
-    pub(super) fn new(site: &Site) -> Result<Self> {
-        let authority = Self(site.pair.directory().join("authority"));
+    pub(crate) fn new(directory: &Path) -> Result<Self> {
+        let authority = Self(directory.join("authority"));
         std::fs::create_dir(&authority.0)?;
         std::fs::write(authority.0.join("index"), "")?;
         let settings = "[ca]\ndefault_ca=lab\n[lab]\ndatabase=index\ncertificate=ca.pem\nprivate_key=ca.key\ndefault_md=sha256\ndefault_crl_days=1\n[named]\nauthorityKeyIdentifier=keyid\n";
@@ -45,7 +43,7 @@ impl Authority {
     }
 
     /// Issues `server`. Its key has the older format that names its algorithm.
-    pub(super) fn issue_for_server(&self, address: impl std::fmt::Display) -> Result<()> {
+    pub(crate) fn issue_for_server(&self, address: impl std::fmt::Display) -> Result<()> {
         let uses = "-addext keyUsage=digitalSignature -addext extendedKeyUsage=serverAuth";
         self.request(
             "server",
@@ -61,12 +59,12 @@ impl Authority {
         self.openssl("ca -config settings -gencrl -crlexts named -out revoked.pem")
     }
 
-    pub(super) fn path(&self, file: &str) -> String {
+    pub(crate) fn path(&self, file: &str) -> String {
         self.0.join(file).display().to_string()
     }
 
     /// Settings below `block` that give each leaf the content of its file.
-    pub(super) fn settings(&self, block: &str, leaves: &[(&str, &str)]) -> Result<String> {
+    pub(crate) fn settings(&self, block: &str, leaves: &[(&str, &str)]) -> Result<String> {
         let line = |(leaf, file): &(&str, &str)| {
             let text = std::fs::read_to_string(self.0.join(file))?;
             Ok(format!("{block} {leaf} {:?}\n", text.replace('\n', "")))

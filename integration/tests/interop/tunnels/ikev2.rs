@@ -1,9 +1,12 @@
 //! The IKEv2 server for users, against strongSwan as their client.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{bind_udp, connect_udp, expect_no_datagram};
 use integration::wait;
 use lab::harness::{Case, case};
+use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::strongswan::{Connection, StrongSwan};
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
@@ -11,7 +14,7 @@ use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 use super::authority::Authority;
 use super::leaks::LeakDetector;
 use super::radius;
-use super::topology::{Connections, Remote, Site, check_transfer, run_on_host};
+use super::topology::{Connections, Site, check_transfer, run_on_host};
 
 pub(crate) const CASES: &[Case] = &[
     case!(ikev2_added_user_keeps_the_address_until_disabled),
@@ -20,24 +23,23 @@ pub(crate) const CASES: &[Case] = &[
 
 const SERVER: &str = "router pair tunnel staff ikev2-server";
 
-struct Device {
+/// A user's device, which connects to [`WAN_ADDRESS`].
+pub(crate) struct Device {
     charon: StrongSwan,
-    remote: Remote,
+    host: Host,
+    pub(crate) login_timeout_s: u32,
 }
 
 impl Device {
     /// Starts a client that trusts the certificate in the text `authority`.
-    fn start(site: &Site, remote: Remote, authority: &str) -> Result<Self> {
-        let charon = StrongSwan::start(
-            &remote.host,
-            site.pair.directory(),
-            &Connection::new(WAN_ADDRESS.into(), "unused"),
-        )?;
-        run_on_host(
-            &remote.host,
-            "ip rule add to 192.0.2.0/24 table 220 priority 100",
-        )?;
-        let device = Self { charon, remote };
+    pub(crate) fn start(host: &Host, directory: &Path, authority: &str) -> Result<Self> {
+        let unused = Connection::new(WAN_ADDRESS.into(), "unused");
+        let device = Self {
+            charon: StrongSwan::start(host, directory, &unused)?,
+            host: host.clone(),
+            login_timeout_s: 30,
+        };
+        run_on_host(host, "ip rule add to 192.0.2.0/24 table 220 priority 100")?;
         device.install("x509ca", authority)?;
         Ok(device)
     }
@@ -58,15 +60,17 @@ impl Device {
              remote {{\nauth = pubkey\nid = {WAN_ADDRESS}\n}}\nchildren {{\nchild0 {{\nremote_ts = 0.0.0.0/0\n}}\n}}\n}}\n}}\n\
              secrets {{\neap {{\nsecret = {password:?}\n}}\n}}\n"
         ))?;
-        self.charon.initiate()
+        let timeout = self.login_timeout_s.to_string();
+        let words = ["--initiate", "--child", "child0", "--timeout", &timeout];
+        self.charon.swanctl(&words).map(drop)
     }
 
-    fn log_in(&self, name: &str, password: &str) -> Result<()> {
+    pub(crate) fn log_in(&self, name: &str, password: &str) -> Result<()> {
         self.connect(&format!("auth = eap\neap_id = {name}"), password)
     }
 
     fn check_transfer(&self, site: &Site) -> Result<()> {
-        check_transfer(&self.remote.host, site.client(), CLIENT.into())
+        check_transfer(&self.host, site.client(), CLIENT.into())
     }
 }
 
@@ -86,18 +90,19 @@ fn ikev2_added_user_keeps_the_address_until_disabled(sandbox: &Sandbox) -> Resul
             .contains("Add-VpnConnectionRoute")
     );
     let leaks = LeakDetector::start(&site, "10.200.0.3")?;
-    let device = Device::start(&site, site.add_remote(1)?, &profile)?;
-    site.put_behind_nat(&device.remote)?;
+    let remote = site.add_remote(1)?;
+    let device = Device::start(&remote.host, site.pair.directory(), &profile)?;
+    site.put_behind_nat(&remote)?;
     site.wait_for_peer("ann", "idle")?;
     ensure!(device.log_in("ann", "wrong").is_err() && device.log_in("bob", password).is_err());
     device.log_in("ann", password)?;
     let address = site.address_of_user("ann")?;
-    let connections = Connections::open(&device.remote.host, CLIENT.into())?;
-    check_transfer(site.client(), &device.remote.host, address)?;
+    let connections = Connections::open(&device.host, CLIENT.into())?;
+    check_transfer(site.client(), &device.host, address)?;
 
     site.client().add_address("lan0", "192.0.2.77/24")?;
     let other = bind_udp(site.client(), "192.0.2.77".parse()?)?;
-    connect_udp(&device.remote.host, other.local_addr()?)?.send(b"hello")?;
+    connect_udp(&device.host, other.local_addr()?)?.send(b"hello")?;
     expect_no_datagram(&other, std::time::Duration::from_millis(500))?;
 
     device.charon.swanctl(&["--rekey", "--child", "child0"])?;
@@ -112,24 +117,26 @@ fn ikev2_added_user_keeps_the_address_until_disabled(sandbox: &Sandbox) -> Resul
     connections.check_alive()?;
 
     // The device restarts, and so deletes nothing.
-    let Device { charon, remote } = device;
-    drop(charon);
+    drop(device);
     run_on_host(&remote.host, "ip rule delete priority 100")?;
-    let device = Device::start(&site, remote, &profile)?;
+    let device = Device::start(&remote.host, site.pair.directory(), &profile)?;
     wait::until_true("a login after the restart", || {
         device.log_in("ann", password).map(|()| true)
     })?;
     device.check_transfer(&site)?;
 
     site.commit(&format!("{SERVER} user ann enabled false"))?;
-    site.wait_until_cut_off(&device.remote.host)?;
+    site.wait_until_cut_off(&device.host)?;
     ensure!(device.log_in("ann", password).is_err());
     leaks.check()
 }
 
 fn ikev2_admits_users_by_radius_and_by_certificate(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::start(sandbox, "")?;
-    let (authority, server) = (Authority::new(&site)?, radius::start(&site)?);
+    let (authority, server) = (
+        Authority::new(site.pair.directory())?,
+        radius::start(site.client(), site.pair.directory())?,
+    );
     authority.issue_for_server(WAN_ADDRESS)?;
     authority.issue_for_user("dan")?;
     let files = [
@@ -141,12 +148,13 @@ fn ikev2_admits_users_by_radius_and_by_certificate(sandbox: &Sandbox) -> Result<
         "router pair tunnel staff tenant vpn\nrouter pair tunnel staff address 198.19.9.1 prefix-length 24\n{}{}\
          {SERVER} public-address {WAN_ADDRESS}\n{SERVER} admit-unlisted-users true\n{SERVER} user bob address 198.19.9.77",
         authority.settings(SERVER, &files)?,
-        radius::settings(SERVER)
+        radius::settings(SERVER, CLIENT)
     ))?;
     site.wait_for_peer("bob", "idle")?;
     let read = |file| std::fs::read_to_string(authority.path(file));
-    let start = |number| Device::start(&site, site.add_remote(number)?, &read("ca.pem")?);
-    let (phone, laptop) = (start(1)?, start(2)?);
+    let remotes = (site.add_remote(1)?, site.add_remote(2)?);
+    let start = |host| Device::start(host, site.pair.directory(), &read("ca.pem")?);
+    let (phone, laptop) = (start(&remotes.0.host)?, start(&remotes.1.host)?);
     ensure!(phone.log_in("ann", "wrong").is_err());
     phone.log_in("bob", radius::PASSWORD)?;
     ensure!(site.address_of_user("bob")?.to_string() == "198.19.9.77");
@@ -170,7 +178,7 @@ fn ikev2_admits_users_by_radius_and_by_certificate(sandbox: &Sandbox) -> Result<
             .is_err()
     );
     site.commit(&authority.settings(SERVER, &[("revocation-list", "revoked.pem")])?)?;
-    site.wait_until_cut_off(&laptop.remote.host)?;
+    site.wait_until_cut_off(&laptop.host)?;
     ensure!(by_certificate().is_err());
     drop(server);
     phone.check_transfer(&site)

@@ -58,7 +58,7 @@ fn profile_in(output: &str) -> Result<&str> {
     output.split_inclusive("</ca>").next().context("no profile")
 }
 
-const CONNECTED: &str = "Initialization Sequence Completed";
+pub(crate) const CONNECTED: &str = "Initialization Sequence Completed";
 
 fn openvpn_added_user_keeps_the_address_until_expired(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::start(sandbox, "")?;
@@ -129,10 +129,13 @@ fn certificate_options(authority: &Authority, name: &str) -> Result<String> {
 
 fn openvpn_over_tcp_checks_radius_and_certificates(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::start(sandbox, "")?;
-    let (authority, server) = (Authority::new(&site)?, radius::start(&site)?);
+    let (authority, server) = (
+        Authority::new(site.pair.directory())?,
+        radius::start(site.client(), site.pair.directory())?,
+    );
     let settings = format!(
         "{}{SERVER} transport tcp\n{SERVER} user bob remote-network 198.19.30.0/24",
-        radius::settings(SERVER)
+        radius::settings(SERVER, CLIENT)
     );
     let common = add_server(&site, &authority, &settings)?
         + "dev tun\nproto tcp-client\nconnect-retry 1 1\n";
@@ -176,7 +179,7 @@ fn openvpn_over_tcp_checks_radius_and_certificates(sandbox: &Sandbox) -> Result<
     let cy = connect(&laptop.host, "cy", "cy", radius::PASSWORD)?;
     site.pair.wait_for_alarm(site.pair.active, "radius-down")?;
     check_transfer(&branch.host, site.client(), CLIENT.into())?;
-    let _server = radius::start(&site)?;
+    let _server = radius::start(site.client(), site.pair.directory())?;
     wait_for_log(&cy, CONNECTED, 1)
 }
 
@@ -200,7 +203,7 @@ fn check_mistakes_are_refused(site: &Site, authority: &Authority) -> Result<()> 
 fn openvpn_serves_200_users_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
     const USERS: usize = 200;
     let mut site = Site::start(sandbox, "")?;
-    let (authority, remote) = (Authority::new(&site)?, site.add_remote(1)?);
+    let (authority, remote) = (Authority::new(site.pair.directory())?, site.add_remote(1)?);
     let common = add_server(&site, &authority, "")?
         + "ifconfig-noexec\nroute-noexec\ndev tun\npersist-tun\n";
     let connect = |name: String| {
@@ -252,7 +255,7 @@ fn check_client(sandbox: &Sandbox, transport: &str) -> Result<()> {
     const TUNNEL: &str = "router pair tunnel provider";
     let mut site = Site::start(sandbox, "")?;
     let (authority, remote, directory) = (
-        Authority::new(&site)?,
+        Authority::new(site.pair.directory())?,
         site.add_remote(1)?,
         site.pair.directory().to_owned(),
     );

@@ -20,6 +20,14 @@ pub(in crate::site) fn start(services: &mut Services, topology: &Topology) -> Re
     }
     start_inbound_clients(services, topology)?;
     let hosts = topology.first_lan()?;
+    let guests = topology.lans.last().context("the layout has no LAN")?;
+    let sender = (&hosts.static_host, hosts.lan.address(255));
+    services.start_client(
+        "relayed broadcast",
+        &hosts.static_host,
+        &[Lan(hosts.lan), Lan(guests.lan)],
+        datagram::broadcast_client(sender, &guests.static_host)?,
+    )?;
     services.start_client(
         "shaped transfer",
         &hosts.static_host,

@@ -1,4 +1,4 @@
-//! Clients of router discovery, SNMP, multicast and UDP echo.
+//! Clients of router discovery, SNMP, multicast, the broadcast relay and UDP echo.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::packages;
 use lab::host::Host;
 
-use super::Client;
+use super::{Client, InvalidReplyError};
 use crate::site::topology::HOST_DEVICE;
 
 /// Creates a client that solicits an advertisement of the /64 that `subnet` returns.
@@ -81,6 +81,37 @@ pub(crate) fn multicast_client(
     Ok(Client::new(Duration::from_millis(200), move || {
         sender.send_to(b"frame", group)?;
         receiver.recv(&mut [0; 5]).ok().context("no datagram")?;
+        Ok(())
+    }))
+}
+
+/// Creates a client that broadcasts to two ports. The receiving host must get only the one that `broadband.conf` relays.
+pub(crate) fn broadcast_client(
+    (sender, broadcast): (&Host, Ipv4Addr),
+    receiver: &Host,
+) -> Result<Client> {
+    const RELAYED_PORT: u16 = 27_036;
+    const OTHER_PORT: u16 = 27_037;
+    let bind = |host: &Host, port| host.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)));
+    let sender = bind(sender, 0)??;
+    let (relayed, other) = (bind(receiver, RELAYED_PORT)??, bind(receiver, OTHER_PORT)??);
+    sender.set_broadcast(true)?;
+    relayed.set_read_timeout(Some(Duration::from_secs(1)))?;
+    other.set_nonblocking(true)?;
+    let mut number = 0_u64;
+    Ok(Client::new(Duration::from_millis(500), move || {
+        ensure!(
+            other.recv(&mut [0; 8]).is_err(),
+            InvalidReplyError(format!("a broadcast to port {OTHER_PORT} was relayed"))
+        );
+        number += 1;
+        for port in [OTHER_PORT, RELAYED_PORT] {
+            sender.send_to(&number.to_be_bytes(), (broadcast, port))?;
+        }
+        let mut received = [0; 8];
+        while received != number.to_be_bytes() {
+            relayed.recv(&mut received).ok().context("no broadcast")?;
+        }
         Ok(())
     }))
 }

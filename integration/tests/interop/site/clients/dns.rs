@@ -68,12 +68,12 @@ pub(crate) fn look_up(
     check_reply(&query, &reply, expected)
 }
 
-/// Creates a client that resolves a new name over UDP on each attempt.
-pub(crate) fn udp_client(server: Ipv4Addr) -> Client {
+/// Creates a client that resolves a new name in `domain` over UDP on each attempt.
+pub(crate) fn udp_client(server: Ipv4Addr, domain: &'static str) -> Client {
     Client::new(ATTEMPT_INTERVAL, move || {
         look_up(
             server,
-            &unique_uncached_name("example"),
+            &unique_uncached_name(domain),
             INTERNET_HOST,
             REPLY_TIMEOUT,
         )

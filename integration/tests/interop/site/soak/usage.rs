@@ -4,15 +4,22 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
 use crate::site::machine::Machine;
+use crate::site::run::SiteRun;
 use crate::site::timeline::log_event;
+
+const READINGS_PER_SAMPLE: u32 = 8;
+const READING_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 enum Resource {
     MemoryKib,
+    /// The part of the member's own process, whose growth the larger allowance of the sum could hide.
+    OwnMemoryKib,
     Descriptors,
     Threads,
     DiskKib,
@@ -22,9 +29,8 @@ impl Resource {
     /// How much the use may grow from `earlier`, over half of the run.
     fn allowed_growth(self, earlier: u64) -> u64 {
         match self {
-            Self::MemoryKib => (earlier / 20).max(2_048),
+            Self::MemoryKib | Self::OwnMemoryKib => (earlier / 20).max(2_048),
             Self::Descriptors | Self::Threads => 4,
-            // The event journal and the commit history have not reached their limits after an hour.
             Self::DiskKib => 2_048,
         }
     }
@@ -35,28 +41,32 @@ impl Resource {
 pub(super) struct UsageHistory(BTreeMap<(&'static str, Resource), Vec<u64>>);
 
 impl UsageHistory {
-    pub(super) fn sample(&mut self, machines: &[Machine]) -> Result<()> {
-        for machine in machines {
-            let processes = with_descendants(machine.instance.process_id()?.into());
-            let sum = |key| processes.iter().filter_map(|it| status(it, key)).sum();
-            let descriptors = processes.iter().flat_map(|it| entries(&it.join("fd")));
-            let usage = [
-                (Resource::MemoryKib, sum("RssAnon:")),
-                (Resource::Descriptors, descriptors.count().try_into()?),
-                (Resource::Threads, sum("Threads:")),
-                (Resource::DiskKib, disk_kib(machine.data_directory())),
-            ];
-            let name = machine.member.name();
-            log_event(format!("USAGE of {name}: {usage:?}"));
-            for (resource, value) in usage {
-                ensure!(value > 0, "cannot measure {resource:?} of {name}");
-                self.0.entry((name, resource)).or_default().push(value);
+    /// Records the lowest of several readings. A query, an upload or a login in progress has processes and sockets of its own.
+    pub(super) fn sample(&mut self, run: &mut SiteRun<'_>) -> Result<()> {
+        let mut lowest = BTreeMap::new();
+        for _ in 0..READINGS_PER_SAMPLE {
+            run.check_invariants_for(READING_INTERVAL)?;
+            for machine in &run.cluster.machines {
+                for (resource, value) in read_usage(machine)? {
+                    let known = lowest
+                        .entry((machine.member.name(), resource))
+                        .or_insert(value);
+                    *known = value.min(*known);
+                }
             }
+        }
+        log_event(format!("USAGE {lowest:?}"));
+        for (key, value) in lowest {
+            self.0.entry(key).or_default().push(value);
         }
         Ok(())
     }
 
-    /// Compares the median of the last quarter of the samples with that of the second. Caches fill during the first.
+    pub(super) fn has_each_quarter(&self) -> bool {
+        self.0.values().any(|it| it.len() >= 4)
+    }
+
+    /// Compares the median of the last quarter of the samples with that of the second. The heaps settle during the first.
     pub(super) fn expect_level(&self) -> Result<()> {
         let mut growing = Vec::new();
         for ((name, resource), samples) in &self.0 {
@@ -73,6 +83,28 @@ impl UsageHistory {
     }
 }
 
+fn read_usage(machine: &Machine) -> Result<[(Resource, u64); 5]> {
+    let processes = with_descendants(machine.instance.process_id()?.into());
+    let sum = |key| processes.iter().filter_map(|it| status(it, key)).sum();
+    let own = processes.last().and_then(|it| status(it, "RssAnon:"));
+    let descriptors = processes.iter().flat_map(|it| entries(&it.join("fd")));
+    let usage = [
+        (Resource::MemoryKib, sum("RssAnon:")),
+        (Resource::OwnMemoryKib, own.unwrap_or_default()),
+        (Resource::Descriptors, descriptors.count().try_into()?),
+        (Resource::Threads, sum("Threads:")),
+        (Resource::DiskKib, disk_kib(machine.data_directory())),
+    ];
+    for (resource, value) in usage {
+        ensure!(
+            value > 0,
+            "cannot measure {resource:?} of {}",
+            machine.member.name()
+        );
+    }
+    Ok(usage)
+}
+
 fn median_of_quarter(samples: &[u64], index: usize) -> Result<u64> {
     let range = samples.len() * index / 4..samples.len() * (index + 1) / 4;
     let mut quarter = samples.get(range).unwrap_or_default().to_vec();
@@ -81,7 +113,7 @@ fn median_of_quarter(samples: &[u64], index: usize) -> Result<u64> {
     median.context("the run was too short to compare its quarters")
 }
 
-/// The directories in `/proc` of the process `id` and of its descendants.
+/// The directories in `/proc` of the descendants of the process `id`, followed by its own.
 fn with_descendants(id: u64) -> Vec<PathBuf> {
     let processes = entries(Path::new("/proc"));
     let children = processes
