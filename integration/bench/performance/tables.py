@@ -109,6 +109,7 @@ TABLES["session-setup"] = [
         Row("Replicated sessions/s, one core", "new sessions *", "≥ 2×", "conntrackd", headline="New sessions/s on one core, with NAT and a standby"),
         Row("The same", "new sessions *", "", "Bare conntrack", ("ours", "details.bare_conntrack"), headline="The same, against no NAT and no standby"),
         Row("Sessions/s with two processors", "two session processors *", "≥ 1.8×", "One processor"),
+        Row("CPU time outside the session processors, %", "CPU time outside *", "≤ 5", keys=details("percent")),
         Row("First-packet latency at 80% load, p99, ms", "first packets *", "≤ 1", keys=details("p99_ms"), null_value=inf),
     ]),
 ]
