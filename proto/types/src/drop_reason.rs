@@ -111,7 +111,7 @@ drop_reasons! {
     EncryptionRequired "encryption-required" "The packet may belong to an encrypted service or a tunnel, and would cross the WAN in the clear.",
     PeerKeysMissing "peer-keys-missing" "The key exchange with the peer has not completed, or the packet was made with keys that this node does not have.",
     PeerHandshakeRefused "peer-handshake-refused" "A key exchange message is malformed, was not made with the configured key pairs, or exceeds the rate limit.",
-    PeerClaimDenied "peer-claim-denied" "A peer's session has a tenant or an address that is not among that peer's tenants and prefixes.",
+    PeerClaimDenied "peer-claim-denied" "A peer's session has a tenant or an address that is not among that peer's tenants and prefixes, or the peer restores a session that this router did not open.",
     PppoeUnexpected "pppoe-unexpected" "A frame on a PPPoE interface is not PPPoE, is from another session or sender, or does not fit the state of the session.",
     PppoeDown "pppoe-down" "The egress interface uses PPPoE, and has no session.",
     StalePrefix "stale-prefix" "The source or destination is in an IPv6 prefix that the provider no longer delegates.",
