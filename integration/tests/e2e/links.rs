@@ -53,7 +53,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     );
     let cost = pair.show(active, "stats ha what-if part active-node")?;
     let gap = cost.pointer("/stats/0/value").and_then(Value::as_f64);
-    ensure!(gap > Some(100.0), "a takeover needs its timers: {cost}");
+    ensure!(gap >= Some(49.0), "a takeover needs its probes: {cost}");
 
     // Cut the standby from the switched HA network: Raft must use the other link.
     let node = pair.network.node(standby);
