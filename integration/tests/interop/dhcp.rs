@@ -6,6 +6,7 @@ mod daemons;
 mod dns;
 mod dns_changes;
 mod dns_protection;
+mod dns_repeats;
 mod hosts;
 mod options;
 mod own_traffic;
@@ -76,6 +77,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
     case!(local_names_and_domain_servers_need_no_upstream_resolver),
     case!(one_host_cannot_use_up_the_dns_forwarder),
+    case!(dns_repeats::repeated_answers_equal_those_of_dnsmasq_through_expiry_and_commits),
     case!(dns_protection::block_lists_and_rebinding_protection_survive_a_failover),
     case!(dns_protection::answers_by_tls_are_validated_except_for_the_time_server),
     case!(dns_changes::a_block_list_of_a_million_names_loads_without_a_lost_query).mark_as_slow(),
