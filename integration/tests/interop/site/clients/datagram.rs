@@ -108,9 +108,9 @@ pub(crate) fn broadcast_client(
         for port in [OTHER_PORT, RELAYED_PORT] {
             sender.send_to(&number.to_be_bytes(), (broadcast, port))?;
         }
-        let mut received = [0; 8];
-        while received != number.to_be_bytes() {
-            relayed.recv(&mut received).ok().context("no broadcast")?;
+        let mut payload = [0; 8];
+        while payload != number.to_be_bytes() {
+            relayed.recv(&mut payload).ok().context("no broadcast")?;
         }
         Ok(())
     }))
