@@ -327,7 +327,10 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
         wait::until("the gap of the liveness probes", || {
             let explained = pair.show(first, "ha explain")?;
             let gap = explained.pointer("/consequences/0/gap_ms");
-            ensure!(gap == Some(&225.into()), "{explained}");
+            let log = pair.log_tail(Member::Node(first), 1_000);
+            let is_realtime = !log.contains("gets no real-time priority");
+            let expected = if is_realtime { 49 } else { 225 };
+            ensure!(gap == Some(&expected.into()), "{explained}");
             Ok(Some(()))
         })?;
 
