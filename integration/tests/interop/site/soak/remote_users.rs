@@ -65,7 +65,7 @@ impl RemoteUsers {
         };
         let phone = profile("phone", 62, radius::PASSWORD)?;
         let laptop = profile("laptop", 63, radius::PASSWORD)?;
-        let stranger = profile("stranger", 64, "wrong")?;
+        let outsider = profile("outsider", 64, "wrong")?;
         authority.issue_for_server(WAN_ADDRESS)?;
         let mut settings = include_str!("remote_users.conf").to_owned();
         for server in ["phones ikev2-server", "laptops openvpn-server"] {
@@ -97,14 +97,14 @@ impl RemoteUsers {
         for (name, client) in [
             (
                 "refusal of an IKEv2 login",
-                stranger.refused_ikev2_client()?,
+                outsider.refused_ikev2_client()?,
             ),
             (
                 "refusal of an OpenVPN login",
-                stranger.clone().refused_openvpn_client(),
+                outsider.clone().refused_openvpn_client(),
             ),
         ] {
-            services.start_client(name, &stranger.host, &needs, client)?;
+            services.start_client(name, &outsider.host, &needs, client)?;
         }
         Ok(users)
     }
@@ -114,7 +114,7 @@ impl RemoteUsers {
         self.expected_logins = self.logins();
     }
 
-    /// Fails if anything but a takeover has ended a user's connection, such as a commit, a new key or the stranger.
+    /// Fails if anything but a takeover has ended a user's connection, such as a commit, a new key or the outsider.
     pub(super) fn expect_no_new_login(&self) -> Result<()> {
         let (logins, expected) = (self.logins(), self.expected_logins);
         ensure!(
