@@ -200,6 +200,8 @@ fn user_space_takes_over_when_the_tc_program_is_removed() {
     let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, b"data", 0);
     let (tap, place) = (bench.tap.unwrap(), bench.device);
     bench.program.detach(place.ifindex()).unwrap();
+    // A child of another test holds the link, and so the program, until its `exec`.
+    assert!((0..1_000_000).any(|_| tap.inject(offloads, &frame).0.is_empty()));
     let received: usize = (0..100).map(|_| tap.inject(offloads, &frame).1).sum();
     assert!(received >= 80, "{received}");
     assert!(bench.program.interfaces.has_tc_program_stopped(place));
