@@ -212,9 +212,13 @@ async fn progress_events(
             waiting_for.push(format!("the end of {daemon}'s graceful restart"));
         }
     }
+    let is_selecting = origin == Origin::Bgp && has_unselected_paths(home).await;
+    if is_selecting {
+        heard.clear();
+    }
     let mut routes = 0;
     // Counting makes zebra walk its whole table.
-    if waiting_for.is_empty() || !heard.is_empty() {
+    if !is_selecting && (waiting_for.is_empty() || !heard.is_empty()) {
         if let Ok(count) = installed_route_count(home, origin).await {
             routes = count;
         } else {
@@ -222,7 +226,9 @@ async fn progress_events(
             waiting_for = vec![Daemon::Zebra.to_string()];
         }
     }
-    let progress = if waiting_for.is_empty() {
+    let progress = if is_selecting {
+        ConvergenceProgress::Selecting
+    } else if waiting_for.is_empty() {
         ConvergenceProgress::Complete { routes }
     } else {
         ConvergenceProgress::Waiting(waiting_for)
@@ -233,6 +239,16 @@ async fn progress_events(
         routes,
     };
     [neighbors, Event::ProgressReported(origin, progress)]
+}
+
+/// Whether bgpd is between two batches of the selection that follows a restart. It selects 10,000 routes at a time, and
+/// only the timer for the next batch shows that more follow.
+async fn has_unselected_paths(home: &Path) -> bool {
+    let timer = async {
+        let mut vty = Vty::open(home, Daemon::Bgp).await?;
+        vty.has_timer("bgp_route_select_timer_expire").await
+    };
+    timer.await.unwrap_or(false)
 }
 
 /// The BGP neighbours from which no more routes are due. While bgpd defers its selection for one neighbour, it also

@@ -48,6 +48,16 @@ impl Vty {
         }
     }
 
+    /// Whether the daemon has a timer for the C function `handler`.
+    pub(crate) async fn has_timer(&mut self, handler: &str) -> Result<bool, VtyError> {
+        // FRR 8 calls an event a thread.
+        let timers = match self.send_command("show event timers").await {
+            Err(VtyError::Refused(_)) => self.send_command("show thread timers").await,
+            other => other,
+        };
+        Ok(timers?.contains(handler))
+    }
+
     /// Runs a command that prints nothing unless it fails.
     pub(crate) async fn execute(&mut self, command: &str) -> Result<(), VtyError> {
         match self.send_command(command).await?.trim() {

@@ -42,6 +42,8 @@ pub enum Convergence {
 pub enum ConvergenceProgress {
     /// The daemons have not converged; each string describes an unmet condition.
     Waiting(Vec<String>),
+    /// The daemon has all routes, and is still selecting among them. This extends the hold.
+    Selecting,
     /// All neighbours have sent their routes: End-of-RIB was received, or the adjacencies are full.
     Complete {
         /// The number of the protocol's routes that zebra has selected.
@@ -126,6 +128,10 @@ impl Convergence {
         };
         match (progress, &*self) {
             (ConvergenceProgress::Waiting(awaited), _) => *self = Self::Waiting { since, awaited },
+            (ConvergenceProgress::Selecting, _) => {
+                let awaited = vec!["the selection of paths".to_owned()];
+                *self = Self::Waiting { since, awaited };
+            }
             (ConvergenceProgress::Complete { routes }, &Self::Settling { quiet_since, .. }) => {
                 let quiet_for = now.saturating_since(quiet_since);
                 return arrived >= routes && quiet_for >= settling_time(origin, routes);
@@ -139,8 +145,7 @@ impl Convergence {
     }
 }
 
-/// How long the arrival of a table may pause once `routes` of it have arrived. After a restart, bgpd selects 10,000
-/// routes at a time. It waits a second between two batches, and searches the whole table for the next.
+/// How long the arrival of a table may pause once `routes` of it have arrived, because zebra works through its queue.
 pub(crate) fn longest_pause_in_table(routes: usize) -> Duration {
     Duration::from_secs((routes / 10_000).min(10) as u64)
 }

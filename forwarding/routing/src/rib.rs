@@ -21,6 +21,9 @@ use crate::held::HeldRoutes;
 use crate::neighbors::{BgpNeighborLocation, Gateway, Neighbor, Neighbors};
 use crate::selected::{RouteAttributes, ZebraSelectedRoutes, origin_of_protocol};
 
+/// How long a hold lasts after a report that paths are being selected. A busy daemon has 20 s to answer the next poll.
+const HOLD_AFTER_SELECTION: Duration = Duration::from_secs(30);
+
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
@@ -73,6 +76,8 @@ pub struct Rib {
     hold_time: Duration,
     /// When a stale route of each protocol was last advertised again.
     last_refreshed_at: BTreeMap<Origin, Instant>,
+    /// When each protocol last reported [`ConvergenceProgress::Selecting`].
+    last_selecting_at: BTreeMap<Origin, Instant>,
     /// The number of routes that each protocol has lost during its current hold.
     routes_removed: BTreeMap<Origin, usize>,
 }
@@ -130,8 +135,10 @@ impl Rib {
     fn hold_deadline(&self, origin: Origin) -> Option<Instant> {
         let usual = self.protocols.get(&origin)?.stale_routes_held_since()? + self.hold_time;
         let pause = longest_pause_in_table(self.selected_route_count(origin));
-        let refreshed_at = self.last_refreshed_at.get(&origin);
-        Some(refreshed_at.map_or(usual, |at| usual.max(*at + pause)))
+        let refreshed = self.last_refreshed_at.get(&origin).map(|at| *at + pause);
+        let selecting = self.last_selecting_at.get(&origin);
+        let selecting = selecting.map(|at| *at + HOLD_AFTER_SELECTION);
+        Some(usual).max(refreshed).max(selecting)
     }
 
     /// Processes one RIB event, and returns a report for each protocol whose hold it ends.
@@ -171,6 +178,9 @@ impl Rib {
                 }
             }
             Event::ProgressReported(origin, progress) => {
+                if progress == ConvergenceProgress::Selecting {
+                    self.last_selecting_at.insert(origin, now);
+                }
                 let progress = self.with_awaited_gateways(origin, progress);
                 let arrived = self.selected.as_ref().map(|it| it.count_by_origin(origin));
                 if let Some((protocol, arrived)) = self.protocols.get_mut(&origin).zip(arrived)
@@ -314,7 +324,9 @@ impl Rib {
             ConvergenceProgress::Complete { .. } if !awaited.is_empty() => {
                 ConvergenceProgress::Waiting(awaited)
             }
-            ConvergenceProgress::Complete { .. } | ConvergenceProgress::Waiting(_) => progress,
+            ConvergenceProgress::Complete { .. }
+            | ConvergenceProgress::Selecting
+            | ConvergenceProgress::Waiting(_) => progress,
         }
     }
 

@@ -99,6 +99,19 @@ fn large_table_is_held_between_its_batches_and_beyond_the_hold_time() {
 }
 
 #[test]
+fn routes_are_held_for_as_long_as_bgpd_selects_paths() {
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10)]);
+    node.converge(Origin::Ospf);
+    for _ in 0..30 {
+        let selecting = Event::ProgressReported(Origin::Bgp, ConvergenceProgress::Selecting);
+        assert_eq!(node.handle(selecting), []);
+        assert_eq!(node.advance_seconds(20), []);
+    }
+    assert_eq!(node.stale_prefix_last_octets(), [1]);
+    assert_eq!(node.advance_seconds(10).len(), 1, "bgpd no longer answers");
+}
+
+#[test]
 fn stale_routes_lose_an_unreachable_gateway_even_if_they_are_inherited_again() {
     let mut inherited = bgp_fib(&[(1, 10), (2, 11)]);
     let both = [1, 2].map(|it| inherited.get(host_prefix(it)).unwrap().target().hops());
