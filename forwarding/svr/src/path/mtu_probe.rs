@@ -2,7 +2,7 @@
 //!
 //! A search sends several sizes in each round, and narrows the range between the longest probe that was answered and
 //! the shortest that was not. One lost probe proves nothing, so a search ends only when the next larger size has been
-//! lost several times.
+//! lost in several rounds, while a control probe of the answered size passed in each.
 
 use core::time::Duration;
 
@@ -16,8 +16,8 @@ const CHECKS_PER_INCREASE_ATTEMPT: u32 = 6;
 /// The minimum time between the end of a search and a check that an ICMP error causes.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const PROBES_PER_ROUND: u16 = 8;
-/// A size counts as too big after this many probes without a reply.
-const MAX_LOST_PROBES: u8 = 4;
+/// A size counts as too big after this many rounds without a reply.
+const MAX_LOST_ROUNDS: u8 = 4;
 /// How long a round waits for replies until a link test has measured the round-trip time.
 const INITIAL_ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(150);
@@ -46,8 +46,10 @@ struct Search {
     longest_answered: u16,
     /// The largest size that no lost probe speaks against.
     ceiling: u16,
-    /// How many probes of one byte more than `longest_answered` were lost.
-    lost_probes: u8,
+    /// In how many rounds one byte more than `longest_answered` was lost.
+    lost_rounds: u8,
+    /// The size of this round's control probe, until it is answered.
+    unanswered_control: Option<u16>,
     /// The sizes of the current round, ascending.
     sizes: Vec<u16>,
     round_started_at: Instant,
@@ -95,13 +97,20 @@ impl MtuProber {
         if now < self.next_deadline() {
             return Vec::new();
         }
-        match self.search.as_mut().map(|it| it.start_next_round(now)) {
+        let (smallest, _) = self.limits;
+        match self
+            .search
+            .as_mut()
+            .map(|it| it.start_next_round(smallest, now))
+        {
             None => self.start_search(now),
             Some(false) => self.finish_search(now),
             Some(true) => {}
         }
         let probes = self.search.iter().flat_map(|search| {
-            search.sizes.iter().map(|size| {
+            // The control probe is last, so a full queue drops it first.
+            let sizes = search.sizes.iter().chain(&search.unanswered_control);
+            sizes.map(|size| {
                 let (sequence, sent_us) = (u32::from(*size), search.id);
                 (PathQualityProbe { sequence, sent_us }, *size)
             })
@@ -118,8 +127,9 @@ impl MtuProber {
             return;
         };
         if size > search.longest_answered {
-            (search.longest_answered, search.lost_probes) = (size, 0);
+            (search.longest_answered, search.lost_rounds) = (size, 0);
         }
+        search.unanswered_control.take_if(|it| *it <= size);
         if size > search.ceiling {
             // The ceiling resulted from ordinary loss.
             search.ceiling = largest;
@@ -146,40 +156,52 @@ impl MtuProber {
             sufficient,
             longest_answered: smallest - 1,
             ceiling: largest,
-            lost_probes: 0,
+            lost_rounds: 0,
+            unanswered_control: None,
             sizes,
             round_started_at: now,
         });
     }
 
-    /// Ends the search. One without any reply says nothing about sizes, and leaves the MTU unchanged.
+    /// Ends the search. One without any reply says nothing about sizes, and leaves the MTU unchanged. One that has lost a
+    /// control probe, as under a flood at either end, is repeated instead of lowering the MTU.
     fn finish_search(&mut self, now: Instant) {
-        let found = self.search.take().map(|it| it.longest_answered);
-        let found = found.filter(|it| *it >= self.limits.0);
-        // Heavy loss can cause a result that is too low.
-        if found < self.mtu.or(Some(self.limits.1)) {
+        let Some(search) = self.search.take() else {
+            return;
+        };
+        let found = Some(search.longest_answered).filter(|it| *it >= self.limits.0);
+        let is_lower = found < self.mtu.or(Some(self.limits.1));
+        if is_lower {
             self.checks_until_increase_attempt = 0;
         }
-        self.mtu = found.or(self.mtu);
         (self.last_search_ended_at, self.next_check_at) = (now, now + CHECK_INTERVAL);
+        if is_lower && found.is_some() && search.unanswered_control.is_some() {
+            self.check_soon();
+        } else {
+            self.mtu = found.or(self.mtu);
+        }
     }
 }
 
 impl Search {
     /// Evaluates the current round and chooses the sizes of the next. Returns `false` if the search is complete.
-    fn start_next_round(&mut self, now: Instant) -> bool {
+    fn start_next_round(&mut self, smallest: u16, now: Instant) -> bool {
         let next_larger = self.longest_answered.saturating_add(1);
         if let Some(lost) = self.sizes.iter().find(|it| **it >= next_larger) {
             self.ceiling = lost - 1;
-            self.lost_probes += u8::from(*lost == next_larger);
+            self.lost_rounds += u8::from(*lost == next_larger);
         }
-        let range = self.ceiling.saturating_sub(self.longest_answered).max(1);
-        let count = range.min(PROBES_PER_ROUND);
-        let offset = |index: u16| u32::from(range) * u32::from(index) / u32::from(count);
-        let offsets = (1..=count).filter_map(|it| u16::try_from(offset(it)).ok());
+        if self.unanswered_control.is_some() || self.lost_rounds >= MAX_LOST_ROUNDS {
+            return false;
+        }
+        // A range of fewer sizes than probes repeats them.
+        let range = u32::from(self.ceiling.saturating_sub(self.longest_answered).max(1));
+        let count = u32::from(PROBES_PER_ROUND);
+        let offsets = (1..=count).filter_map(|it| u16::try_from((range * it).div_ceil(count)).ok());
         let sizes = offsets.map(|it| self.longest_answered.saturating_add(it));
         (self.sizes, self.round_started_at) = (sizes.collect(), now);
-        self.lost_probes < MAX_LOST_PROBES
+        self.unanswered_control = Some(self.longest_answered).filter(|it| *it >= smallest);
+        true
     }
 }
 
@@ -251,6 +273,24 @@ mod tests {
             path.run(mtu, 5);
             assert_eq!(path.run(mtu, 86_400), BTreeSet::from([Some(mtu)]));
         }
+    }
+
+    #[test]
+    fn heavy_loss_does_not_lower_the_result() {
+        for (mtu, loss_percent) in [(1_500, 30), (1_500, 60), (1_500, 95), (1_420, 80)] {
+            let mut path = SimulatedPath::new(0);
+            path.run(mtu, 5);
+            path.loss_percent = loss_percent;
+            assert_eq!(path.run(mtu, 86_400), BTreeSet::from([Some(mtu)]));
+        }
+    }
+
+    #[test]
+    fn decrease_is_noticed_on_a_lossy_path() {
+        let mut path = SimulatedPath::new(15);
+        path.run(1_500, 5);
+        path.run(1_420, 45);
+        assert_eq!(path.prober.mtu(), Some(1_420));
     }
 
     #[test]
