@@ -40,6 +40,13 @@ impl ConfigHandle<'_> {
         }
     }
 
+    /// Waits until the session processors have ended the sessions that the last applied plan denies, also in the fast path.
+    pub async fn await_revalidation(self) {
+        for worker in &self.0.worker_pool.load_full().workers {
+            let _stopped_worker_has_no_sessions = worker.request(Command::AwaitRevalidation).await;
+        }
+    }
+
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
     /// Returns whether anything changed. A refused socket delays no other device, and is an error if nothing else changed.
     pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {

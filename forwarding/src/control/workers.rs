@@ -159,6 +159,7 @@ impl WorkerFactory {
             events: self.events.clone(),
             timers: Timers::default(),
             old_session_table_sender: None,
+            revalidation_waiters: Vec::new(),
             replication_lags: Vec::new(),
             queues_first_packets_from: 0,
             stops_when_idle: false,

@@ -67,6 +67,12 @@ impl Shard {
             .set(sessions);
     }
 
+    /// Whether this shard may still forward a session that the current configuration denies.
+    pub fn has_sessions_of_former_plan(&self) -> bool {
+        self.env.roles.is_any_forwarding()
+            && self.state.sessions.revalidation.is_applying_new_plan()
+    }
+
     /// When [`Shard::revalidate_next_batch`] should next be called.
     pub fn next_revalidation_at(&self) -> Option<Instant> {
         // Migrating sessions are revalidated by their new shard.

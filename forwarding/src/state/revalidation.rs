@@ -62,6 +62,11 @@ impl Revalidation {
         self.has_new_plan = true;
     }
 
+    /// Whether some sessions have not been checked against the current configuration.
+    pub(crate) const fn is_applying_new_plan(&self) -> bool {
+        self.has_new_plan
+    }
+
     /// Records a route change in the running pass. Returns `false` if no pass is running.
     pub(crate) const fn record_route_change_in_pass(&mut self, now: Instant) -> bool {
         let Some(pass) = &mut self.current_pass else {

@@ -28,6 +28,8 @@ pub(crate) enum Command {
     InstallSessions(Vec<SessionChange>, Instant),
     /// Applies a new compiled configuration and its layout of ports.
     Reconfigure(Arc<Topology>, PortLayout),
+    /// Replies once the worker forwards only sessions that its configuration allows.
+    AwaitRevalidation(oneshot::Sender<()>),
     NeighborFailed(NeighborKey),
     /// Requests the chunk of the session list that starts at this table slot.
     ListSessions(u32, ListingChunkSender<SessionRow>),

@@ -87,6 +87,8 @@ pub(crate) struct Worker {
     pub(crate) timers: Timers,
     /// During resharding, the channel on which the old session table is returned once it is empty.
     pub(crate) old_session_table_sender: Option<oneshot::Sender<SessionTable>>,
+    /// The replies that [`Command::AwaitRevalidation`] is waiting for.
+    pub(crate) revalidation_waiters: Vec<oneshot::Sender<()>>,
     /// The delay from commit to installation, for each batch since the last report.
     pub(crate) replication_lags: Vec<Duration>,
     /// The number of opened sessions from which this iteration queues first packets, if frames are waiting.
@@ -145,6 +147,11 @@ impl Worker {
         busy |= self.run_timers(now, busy);
         self.io.flush();
         self.report_events();
+        if !self.revalidation_waiters.is_empty() && !self.shard.has_sessions_of_former_plan() {
+            for waiter in self.revalidation_waiters.drain(..) {
+                let _unwanted = waiter.send(());
+            }
+        }
         if busy || self.shard.has_setup_times_to_record() {
             let end = self.clock.now();
             let spent = end.saturating_since(now);
@@ -206,6 +213,7 @@ impl Worker {
                 self.io.counters.configs_applied.add(1);
                 self.shard.reconfigure(topology);
             }
+            Command::AwaitRevalidation(reply) => self.revalidation_waiters.push(reply),
             Command::NeighborFailed(neighbor) => {
                 self.shard
                     .on_neighbor_resolution_failed(neighbor, &mut self.io);

@@ -155,6 +155,25 @@ fn idle_sessions_are_revalidated_at_a_limited_rate() {
 }
 
 #[test]
+fn new_policy_is_not_in_force_until_idle_sessions_are_checked() {
+    let mut bench = bench_with_dmz_router();
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    let closed = || Plan {
+        policy: Arc::default(),
+        ..plan(NodeId(1), 1)
+    };
+    bench.reconfigure(closed());
+    assert!(bench.shards[0].has_sessions_of_former_plan());
+    revalidate_all(&mut bench);
+    assert!(!bench.shards[0].has_sessions_of_former_plan());
+    assert_eq!(bench.session_count(), 0);
+
+    bench.become_standby();
+    bench.reconfigure(closed());
+    assert!(!bench.shards[0].has_sessions_of_former_plan());
+}
+
+#[test]
 fn session_is_removed_when_the_new_policy_denies_it() {
     let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));

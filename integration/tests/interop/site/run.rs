@@ -29,9 +29,10 @@ const FAULT_DURATION: Duration = MAX_OUTAGE.saturating_add(Duration::from_secs(2
 /// The time limit for waits whose duration is not under test, such as the wait for `show ha` to report `protected`
 /// after a repair.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(90);
-/// The time allowed for asynchronous work: the replication of a new session, and the revalidation of sessions after a
-/// commit.
-const SESSION_SYNC_AND_RECHECK_WAIT: Duration = Duration::from_secs(1);
+/// The time allowed for the replication of a new session.
+const SESSION_SYNC_WAIT: Duration = Duration::from_secs(1);
+/// The time for a commit to take effect after its reply has said that a node is still applying it.
+const SLOW_APPLY_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) struct SiteRun<'a> {
     pub(super) cluster: &'a mut SiteCluster,
@@ -81,7 +82,7 @@ impl<'a> SiteRun<'a> {
         };
         run.await_working_services()?;
         run.denied.start(&run.cluster.topology)?;
-        run.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
+        run.check_invariants_for(SESSION_SYNC_WAIT)?;
         run.await_ha_status_protected()?;
         if run.cluster.topology.layout.has_firewall_rules() {
             run.denied
@@ -331,7 +332,7 @@ impl<'a> SiteRun<'a> {
         {
             log_event("RECONNECT the long connections that the faults may have ended");
             self.await_working_services()?;
-            self.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
+            self.check_invariants_for(SESSION_SYNC_WAIT)?;
         }
         Ok(())
     }
@@ -348,9 +349,7 @@ impl<'a> SiteRun<'a> {
         self.properties.expects_lossless_failover = true;
         self.inject(fault)?;
         // A new active node resets unknown connections only after 2 s.
-        self.await_services_working_since(
-            wait::monotonic_now() + 2 * SESSION_SYNC_AND_RECHECK_WAIT,
-        )?;
+        self.await_services_working_since(wait::monotonic_now() + 2 * SESSION_SYNC_WAIT)?;
         self.properties.expects_lossless_failover = false;
         Ok(fault)
     }
@@ -385,8 +384,15 @@ impl<'a> SiteRun<'a> {
             })?;
             flows.push(flow);
         }
-        self.commit(&lines)?;
-        self.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
+        // Once the reply says that both nodes have applied the commit, no further packet may pass.
+        if self
+            .commit_and_read_reply(&lines)?
+            .matches("has applied it")
+            .count()
+            < 2
+        {
+            self.check_invariants_for(SLOW_APPLY_WAIT)?;
+        }
         for flow in flows {
             self.denied.expect_flow_denied(flow);
         }
@@ -395,6 +401,10 @@ impl<'a> SiteRun<'a> {
 
     /// Commits the configuration `lines` and waits for success. Successive calls alternate between the two nodes.
     pub(super) fn commit(&mut self, lines: &[String]) -> Result<()> {
+        self.commit_and_read_reply(lines).map(drop)
+    }
+
+    fn commit_and_read_reply(&mut self, lines: &[String]) -> Result<String> {
         let side = if self.commit_count.is_multiple_of(2) {
             Side::A
         } else {
@@ -409,7 +419,7 @@ impl<'a> SiteRun<'a> {
             "a protected pair refused a commit: {}",
             process.log_tail(10)
         );
-        Ok(())
+        Ok(process.log_tail(200))
     }
 
     /// Commits the lines of `text`, which are below `config authority`.

@@ -57,16 +57,20 @@ pub(super) async fn await_applied_on_both_nodes(
     }
 }
 
-/// Waits until this node has applied `revision` or a later one. Returns `false` on timeout.
+/// Waits until this node has applied `revision` or a later one, also to its open sessions. Returns `false` on timeout.
 pub(crate) async fn await_applied_locally(ctx: &NodeView, revision: Revision) -> bool {
     let mut running = ctx.running_config.clone();
     let known = await_revision(ctx, revision).await;
     // Further commits may follow, so compare with the current committed state.
     let control = &ctx.cluster.control;
-    let applied =
-        running.wait_for(|running| running.has_reached_revision(revision, &control.state()));
-    let applied = tokio::time::timeout(apply_timeout(&known), applied).await;
-    matches!(applied, Ok(Ok(_)))
+    let applied = async {
+        let reached =
+            running.wait_for(|running| running.has_reached_revision(revision, &control.state()));
+        let is_running = reached.await.is_ok();
+        ctx.data_plane.config().await_revalidation().await;
+        is_running
+    };
+    tokio::time::timeout(apply_timeout(&known), applied).await == Ok(true)
 }
 
 /// Waits up to `APPLY_TIMEOUT` for `revision` to be committed locally, and returns the control state either way.
