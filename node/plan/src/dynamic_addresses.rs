@@ -62,7 +62,12 @@ impl<'a> DynamicSets<'a> {
         } else {
             MAX_SET_NESTING_DEPTH
         };
-        for set in (0..rounds).flat_map(|_| &firewall.address_sets) {
+        let is_name = |it: &AddressMatch| matches!(it, AddressMatch::Set(_));
+        let nesting = firewall.address_sets.iter();
+        let nesting: Vec<_> = nesting
+            .filter(|it| it.addresses.iter().any(is_name))
+            .collect();
+        for set in (0..rounds).flat_map(|_| &nesting) {
             let inner = sets.members_of(set.addresses.iter());
             let own = sets.by_name.entry(&set.name).or_default();
             own.macs = share_long_lists(inner.macs);

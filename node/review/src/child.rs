@@ -13,7 +13,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 
-use super::{ConfigReview, UNKNOWN_CHANGES, review_config};
+use super::{ConfigReview, UNKNOWN_CHANGES, review_config, run_both};
 
 /// The hidden command that runs [`serve`].
 pub const COMMAND: &str = "review-candidate";
@@ -127,8 +127,8 @@ fn answer() -> Result<(), ReviewError> {
     io::stdin().read_to_end(&mut input)?;
     let request: ReviewRequest<'_> = postcard::from_bytes(&input)?;
     let mut review = ConfigReview::default();
-    if let Ok(new) = config::check(request.new) {
-        let old = request.old.and_then(|it| config::check(it).ok());
+    let check_old = || config::check(request.old?).ok();
+    if let (old, Ok(new)) = run_both(check_old, || config::check(request.new)) {
         review = review_config(old.as_ref(), &new, Some(request.router));
         // The process exits next, which is quicker than freeing large configurations.
         let _unfreed = std::mem::ManuallyDrop::new((old, new));

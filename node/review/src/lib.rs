@@ -110,6 +110,17 @@ pub fn problem_lines(problems: &[Problem]) -> String {
     lines.join("\n")
 }
 
+/// Runs the same work for the old and the new configuration, on two threads.
+fn run_both<A: Send, B>(old: impl FnOnce() -> A + Send, new: impl FnOnce() -> B) -> (A, B) {
+    std::thread::scope(|scope| {
+        let (old, new) = (scope.spawn(old), new());
+        let old = old
+            .join()
+            .unwrap_or_else(|it| std::panic::resume_unwind(it));
+        (old, new)
+    })
+}
+
 fn push_if_absent<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
@@ -126,11 +137,14 @@ struct NodeConfigReviewer<'a> {
 impl NodeConfigReviewer<'_> {
     fn run(&self, old: Option<(&Valid, &Router)>) -> ConfigReview {
         let placeholders = self.placeholders;
-        let mut site = placeholders.analysis_input(self.valid, self.router, self.node);
-        let mut old_site = old.and_then(|(old, router)| {
+        let compile_old = || {
+            let (old, router) = old?;
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
             let node = same.or(router.nodes.first())?;
             Some(placeholders.analysis_input(old, router, node))
+        };
+        let (mut old_site, mut site) = run_both(compile_old, || {
+            placeholders.analysis_input(self.valid, self.router, self.node)
         });
         if let Some(old) = &mut old_site {
             let is_needed = old.has_egress_conditions() || site.has_egress_conditions();
