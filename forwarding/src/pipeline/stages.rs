@@ -55,6 +55,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 return Ok(Outcome::Consumed);
             }
             Frame::Arp(packet) => {
+                if packet.operation == wire::arp::Operation::Reply {
+                    self.output
+                        .punt()
+                        .copy_arp_reply_to_probes(interface, &packet, frame);
+                }
                 return Ok(self.neighbor_discovery().handle_arp(interface, packet));
             }
             Frame::Ip(ip) => ip,

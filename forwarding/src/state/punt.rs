@@ -45,6 +45,10 @@ pub enum PuntService {
     DhcpServer,
     /// The DHCP client, which receives IPv4 UDP to port 68 with any addresses.
     DhcpClient,
+    /// The DHCP server's address probes, which receive ARP replies.
+    DhcpServerProbes,
+    /// The same for the DHCP client.
+    DhcpClientProbes,
     /// The client of an IPv6 uplink, which receives router advertisements and link-scoped UDP to port 546.
     Ipv6Client,
     /// TCP and UDP to a router address that match no session, for the DNS forwarder.
@@ -80,6 +84,8 @@ impl PuntService {
             | Self::Membership
             | Self::RouterDiscovery
             | Self::DhcpClient
+            | Self::DhcpServerProbes
+            | Self::DhcpClientProbes
             | Self::Ipv6Client
             | Self::Host
             | Self::Pppoe
@@ -100,7 +106,7 @@ impl PuntService {
             Self::RouterDiscovery => (100, 50),
             Self::BroadcastRelay | Self::Mdns | Self::Pppoe | Self::HttpChallenge => (200, 200),
             Self::Membership => (1_000, 1_024),
-            Self::DhcpServer => (1_000, 500),
+            Self::DhcpServer | Self::DhcpServerProbes | Self::DhcpClientProbes => (1_000, 500),
             Self::DhcpClient | Self::Ipv6Client => (100, 100),
             Self::Dns => (250_000, 2_000),
             Self::Host => (20_000, 500),

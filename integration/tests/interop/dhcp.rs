@@ -48,6 +48,7 @@ use self::dns_changes::{
     leased_resolver_that_is_internal_or_silent_loses_no_query,
 };
 use self::hosts::{
+    addresses_are_probed_through_the_peers_link,
     dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover,
     hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation,
 };
@@ -86,6 +87,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports),
     case!(dhcp_server_sends_every_option_type_without_dnsmasq),
     case!(dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover),
+    case!(addresses_are_probed_through_the_peers_link),
     case!(hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation),
     case!(dual_active_nodes_never_lease_the_same_address),
     case!(outdated_or_damaged_lease_file_causes_no_duplicate_lease),

@@ -40,7 +40,7 @@ pub trait Network: crate::client::ClientNetwork + Send + 'static {
     /// Sends an ARP probe for `address`.
     fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr);
     /// The senders of the ARP replies in the subnets of `plan` since the last call. Does not block.
-    fn take_arp_reply_senders(&self, plan: &Plan) -> Vec<HostAddresses>;
+    fn take_arp_reply_senders(&mut self, plan: &Plan) -> Vec<HostAddresses>;
     /// Counts a dropped packet.
     fn count_drop(&self, reason: DropReason);
 }

@@ -55,8 +55,8 @@ impl Dhcp {
             routing,
             server_frames: punt.subscribe_to_local_packets(PuntService::DhcpServer),
             client_frames: punt.subscribe_to_local_packets(PuntService::DhcpClient),
-            server_arp_socket: None,
-            client_arp_socket: None,
+            server_arp_replies: None,
+            client_arp_replies: None,
         };
         let (service, forwarder) = ::dhcp::start(
             settings,

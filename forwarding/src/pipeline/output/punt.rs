@@ -74,6 +74,36 @@ impl<O: Outbox> Punt<'_, O> {
             .map_err(|_| DropReason::QueueFull)
     }
 
+    /// Copies an ARP reply to the services that probe addresses. They read only while they probe, so a full queue is no
+    /// drop.
+    pub(in crate::pipeline) fn copy_arp_reply_to_probes(
+        &self,
+        interface: &Interface,
+        reply: &wire::arp::Packet,
+        frame: &[u8],
+    ) {
+        let sender = PacketSender {
+            interface: interface.plan.giid,
+            mac: reply.sender.mac,
+            ip: reply.sender.ip.into(),
+        };
+        let subscribers = self.env.shared.punt_dispatcher.subscribers.load();
+        let services = [PuntService::DhcpServerProbes, PuntService::DhcpClientProbes];
+        for subscriber in services.iter().filter_map(|it| subscribers.get(it)) {
+            let punted = PuntedFrame {
+                opened_from: None,
+                interface: sender.interface,
+                frame: frame
+                    .iter()
+                    .take(ethernet::HEADER_LEN + wire::arp::PACKET_LEN)
+                    .copied()
+                    .collect(),
+                offload: Offload::None,
+            };
+            let _not_probing = subscriber.try_enqueue(sender, punted);
+        }
+    }
+
     /// Punts routing protocols, DHCP and router discovery before the session lookup. Returns whether a service took the packet.
     pub(in crate::pipeline) fn punt_before_session_lookup(
         &mut self,

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::reply::string_field;
 use integration::{Pair, packages, wait};
 use lab::host::Host;
+use lab::link::LinkFault;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::site::HostSpec;
@@ -222,6 +223,23 @@ pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservat
     }
     ensure!(host.run_udhcpc("")? == "192.0.2.77");
     check_dhcp_metrics(&pair, active)
+}
+
+pub(super) fn addresses_are_probed_through_the_peers_link(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = start_pair(sandbox, &[STATIC_UPLINK_CONFIG, POOL_CONFIG].concat())?;
+    pair.wait_for_show_text(active, "dhcp", LEASE_REPLICATED_JSON)?;
+    for last in 10..=14 {
+        let line = format!("ip address add 192.0.2.{last}/24 dev lan0");
+        run_on_host(&pair.network.client, &line)?;
+    }
+    let (network, standby) = (&pair.network, active.other());
+    network.cut(standby, &network.node(standby).wan, LinkFault::CarrierLoss)?;
+    pair.wait_for_show_text(active, "ha", "wan")?;
+    network.cut(active, &network.node(active).lan, LinkFault::CarrierLoss)?;
+    pair.wait_for_show_text(active, "interfaces", "by the other node")?;
+    let address = LanHost::new(&pair, "new")?.run_udhcpc("")?;
+    ensure!(address == "192.0.2.15", "{address} is in use");
+    Ok(())
 }
 
 /// Checks that `show stats` lists every DHCP server metric, and that the pool, lease, conflict and acknowledgement

@@ -36,5 +36,5 @@ pub trait ClientNetwork {
     /// Starts or stops collecting ARP replies.
     fn listen_for_arp(&mut self, is_needed: bool);
     /// The interface and sender of each ARP reply since the last call.
-    fn arp_replies(&self) -> Vec<(Giid, HostAddresses)>;
+    fn arp_replies(&mut self) -> Vec<(Giid, HostAddresses)>;
 }

@@ -164,7 +164,7 @@ impl Servers {
         }
     }
 
-    fn read_probe_replies(&mut self, context: &Context<impl Network>) {
+    fn read_probe_replies(&mut self, context: &mut Context<impl Network>) {
         for sender in context.network.take_arp_reply_senders(&context.plan) {
             self.probes.record_reply(sender, context.now().monotonic_ms);
         }

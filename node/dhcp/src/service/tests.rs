@@ -34,7 +34,7 @@ impl crate::ClientNetwork for FakeNetwork {
         crate::UplinkHealth::Working
     }
     fn listen_for_arp(&mut self, _: bool) {}
-    fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
+    fn arp_replies(&mut self) -> Vec<(Giid, HostAddresses)> {
         Vec::new()
     }
 }
@@ -63,7 +63,7 @@ impl Network for FakeNetwork {
     }
     fn send_via_routing_table(&self, _: &[u8]) {}
     fn send_arp_probe(&mut self, _: Giid, _: Ipv4Addr) {}
-    fn take_arp_reply_senders(&self, _: &Plan) -> Vec<HostAddresses> {
+    fn take_arp_reply_senders(&mut self, _: &Plan) -> Vec<HostAddresses> {
         Vec::new()
     }
     fn count_drop(&self, reason: DropReason) {

@@ -3,11 +3,11 @@
 use std::net::Ipv4Addr;
 
 use ::dhcp::{ClientNetwork, UplinkHealth};
-use nix::net::if_::if_nametoindex;
+use forwarding::PuntService;
 use types::{Giid, Hop};
 use wire::arp::HostAddresses;
 
-use super::arp::ArpSocket;
+use super::arp::ArpReplies;
 use super::network::DhcpDataPlane;
 
 impl ClientNetwork for DhcpDataPlane {
@@ -24,31 +24,14 @@ impl ClientNetwork for DhcpDataPlane {
     }
 
     fn listen_for_arp(&mut self, is_needed: bool) {
-        let socket = &mut self.client_arp_socket;
-        if !is_needed {
-            // Closing a packet socket waits for the kernel's readers, which takes tens of milliseconds.
-            if let Some(socket) = socket.take() {
-                tokio::task::spawn_blocking(move || drop(socket));
-            }
-        } else if socket.is_none() {
-            match ArpSocket::open() {
-                Ok(opened) => *socket = Some(opened),
-                Err(error) => tracing::warn!(%error, "cannot probe the leased address"),
-            }
-        }
+        let punt = self.node.data_plane.punt();
+        let subscribe = || ArpReplies::subscribe(&punt, PuntService::DhcpClientProbes);
+        let current = self.client_arp_replies.take();
+        self.client_arp_replies = is_needed.then(|| current.unwrap_or_else(subscribe));
     }
 
-    fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
-        let Some(socket) = &self.client_arp_socket else {
-            return Vec::new();
-        };
-        let received: Vec<_> = socket.read_replies().collect();
-        let mut replies = Vec::new();
-        for interface in &self.node.data_plane.punt().topology().plan.interfaces {
-            let index = if_nametoindex(interface.device.as_str());
-            let on_device = received.iter().filter(|(it, _)| index == Ok(*it));
-            replies.extend(on_device.map(|(_, sender)| (interface.giid, *sender)));
-        }
-        replies
+    fn arp_replies(&mut self) -> Vec<(Giid, HostAddresses)> {
+        let replies = self.client_arp_replies.iter_mut();
+        replies.flat_map(ArpReplies::read).collect()
     }
 }

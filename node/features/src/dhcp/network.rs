@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use ::dhcp::{Input, Network, Plan};
 use context::NodeContext;
-use forwarding::Subscription;
 use forwarding::io::port::Offload;
-use nix::net::if_::if_nametoindex;
+use forwarding::{PuntService, Subscription};
 use runtime::watch;
 use types::{DropReason, Giid, MacAddr};
 use wire::arp::HostAddresses;
 
-use super::arp::ArpSocket;
+use super::arp::ArpReplies;
 use super::resolver_order::sort_leased_resolvers;
 use crate::routing::RoutingSnapshot;
 
@@ -23,10 +22,10 @@ pub(super) struct DhcpDataPlane {
     pub(super) server_frames: Subscription,
     /// The punted frames for DHCP clients. They have their own queue, so that a flood of requests cannot displace them.
     pub(super) client_frames: Subscription,
-    /// The socket for replies to ARP probes, which is opened at the first probe.
-    pub(super) server_arp_socket: Option<ArpSocket>,
-    /// The socket for ARP replies, which is open only while a client probes an address.
-    pub(super) client_arp_socket: Option<ArpSocket>,
+    /// The replies to the server's ARP probes, from the first probe on.
+    pub(super) server_arp_replies: Option<ArpReplies>,
+    /// The ARP replies while a client probes an address.
+    pub(super) client_arp_replies: Option<ArpReplies>,
 }
 
 impl Network for DhcpDataPlane {
@@ -95,37 +94,29 @@ impl Network for DhcpDataPlane {
     }
 
     fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr) {
-        if self.server_arp_socket.is_none() {
-            match ArpSocket::open() {
-                Ok(socket) => self.server_arp_socket = Some(socket),
-                Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
-            }
-        }
-        if let Some(found) = self.node.data_plane.punt().topology().by_giid(interface) {
+        let punt = self.node.data_plane.punt();
+        self.server_arp_replies
+            .get_or_insert_with(|| ArpReplies::subscribe(&punt, PuntService::DhcpServerProbes));
+        // The peer relays only frames for the virtual MAC address.
+        if let Some(mac) = self.source_mac_if_active(interface) {
             // A probe has no sender address, so it changes no ARP cache (RFC 5227 §2.1.1).
-            let sender = HostAddresses {
-                mac: found.mac,
-                ip: Ipv4Addr::UNSPECIFIED,
-            };
+            let ip = Ipv4Addr::UNSPECIFIED;
             let mut frame = Vec::new();
-            wire::build::arp_request(&mut frame, sender, address);
+            wire::build::arp_request(&mut frame, HostAddresses { mac, ip }, address);
             self.send(interface, &frame);
         }
     }
 
-    fn take_arp_reply_senders(&self, plan: &Plan) -> Vec<HostAddresses> {
-        let topology = self.node.data_plane.punt().topology();
-        let on_served_device = |(ifindex, sender): (u32, HostAddresses)| {
-            let mut servers = plan.servers.iter();
-            let (giid, _) = servers.find(|(_, it)| it.address.contains(&sender.ip))?;
-            let device = topology.by_giid(*giid)?.plan.device.as_str();
-            (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
+    fn take_arp_reply_senders(&mut self, plan: &Plan) -> Vec<HostAddresses> {
+        let in_served_subnet = |(interface, sender): (Giid, HostAddresses)| {
+            let server = plan.servers.get(&interface)?;
+            server.address.contains(&sender.ip).then_some(sender)
         };
         let replies = self
-            .server_arp_socket
-            .iter()
-            .flat_map(ArpSocket::read_replies);
-        replies.filter_map(on_served_device).collect()
+            .server_arp_replies
+            .iter_mut()
+            .flat_map(ArpReplies::read);
+        replies.filter_map(in_served_subnet).collect()
     }
 
     fn count_drop(&self, reason: DropReason) {
