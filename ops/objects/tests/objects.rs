@@ -224,6 +224,15 @@ fn existing_services_and_reservations_are_objects() {
 }
 
 #[test]
+fn server_outside_all_networks_is_pointed_out() {
+    for (server, count) in [("192.0.2.80", 0), ("198.51.100.80", 1)] {
+        let line = format!("add port-forward web|public-port=80|server={server}");
+        let notes = must(&mut config::parse(SETUP).unwrap(), &line).notes;
+        assert_eq!(notes.len(), count, "{notes:?}");
+    }
+}
+
+#[test]
 fn each_vpn_user_gets_a_file_with_its_own_key_and_address() {
     let mut config = config::parse(SETUP).unwrap();
     let files = ["phone", "laptop"].map(|it| {

@@ -121,7 +121,11 @@ fn check_policy_tasks(rig: &Rig, leased: &str) -> Result<()> {
     run_task(rig, "Block a host")?;
     expect_flows(
         &[browsing(guest, leased)],
-        &[browsing(lan, "192.0.2.50"), browsing(lan, "192.0.2.100")],
+        &[
+            browsing(lan, "192.0.2.50"),
+            browsing(lan, "192.0.2.100"),
+            visiting("198.51.100.70"),
+        ],
     )?;
     rig.shell(&["edit host tv blocked false", "commit"])?;
 

@@ -1,4 +1,4 @@
-//! A host: a `host` entry or a plain DHCP reservation, and the rule that blocks it.
+//! A host: a `host` entry or a plain DHCP reservation, and the rules that block it.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -226,7 +226,20 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
         site.set(&rule, &DESTINATION, [NOT_THE_ROUTER]);
         site.set(&rule, &RULE_ACTION, ["reject"]);
     }
+    block_incoming(site, &new.name, new.is("blocked"));
     Ok(())
+}
+
+/// Refuses the flows that others open to the host, as through a port forward, if it `is_blocked`.
+fn block_incoming(site: &mut Site<'_>, name: &str, is_blocked: bool) {
+    let settings = vec![
+        (&DESTINATION, words([name])),
+        (&RULE_ACTION, words(["reject"])),
+    ];
+    site.set_rule(
+        &format!("Block to {name}"),
+        is_blocked.then_some((0, settings)),
+    );
 }
 
 fn unblock(site: &mut Site<'_>, sources: &[String]) {
@@ -253,6 +266,7 @@ fn delete(site: &mut Site<'_>, host: &Object) -> Result<(), String> {
         site,
         &[host.all("address"), std::slice::from_ref(&host.name)].concat(),
     );
+    block_incoming(site, &host.name, false);
     let entry = site.authority().child(&HOST, &[&host.name]);
     site.delete(&entry);
     if entry.exists() {

@@ -284,6 +284,12 @@ fn write(site: &mut Site<'_>, change: &mut Change) -> Result<(), String> {
     if has_ports && new.one("public-port").is_none() && change.differs("public-port") {
         return Err("Public port (public-port) is missing; 1-65535 is all of them".to_owned());
     }
+    if let Some(server) = new.one("server").and_then(|it| it.parse().ok())
+        && change.differs("server")
+        && !site.networks().iter().any(|it| it.contains(server))
+    {
+        site.note(format!("Server {server} is in none of this router's networks. Connections follow the route to it, which may lead to the Internet."));
+    }
     let forward = known.unwrap_or_else(|| Forward {
         object: Object::default(),
         entry: site.router().child(&PORT_FORWARD, &[&new.name]),
