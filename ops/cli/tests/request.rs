@@ -84,7 +84,7 @@ async fn drill_reports_takeover_and_failback_times() {
                 Sessions: 2 before, 3 now.\n";
     assert!(page.out.ends_with(expected), "{}", page.out);
     let page = run_request_command("ha drill --kind node").await.unwrap();
-    let expected = "Node b simulated a failure, and node a took over after 0.312 ms: this is the expected outage if node b fails.\n\
+    let expected = "Node b simulated a failure, and node a took over after 0.312 ms: this is the expected outage if its process hangs.\n\
                 Forwarding was not interrupted. Node a was active for 10.4 s; failback took 1.004 ms.\n\
                 Loss was not measured: at least 50 packets per second are required.\n\
                 Sessions: 2 before, 3 now.\n";

@@ -127,8 +127,8 @@ pub enum HaRequest {
     ///
     /// Kinds of simulated failure:
     ///   - `--kind node`: this node stops sending heartbeats, advertisements and announcements, but forwards until
-    ///     the peer takes over. The reported outage is that of a hung process, which takes slightly longer to
-    ///     detect than an exit. If the peer does not take over, the drill fails and this node stays active. Refused
+    ///     the peer takes over. The reported outage is that of a hung process, which takes about three
+    ///     advertisement intervals to detect. If the peer does not take over, the drill fails and this node stays active. Refused
     ///     with advertisement intervals above one second; a takeover by a third-party router ends it. Raft keeps
     ///     running, so quorum loss is not tested.
     ///   - `--kind link`: this node stops advertising on one interface (`--interface NAME`, by default the group's

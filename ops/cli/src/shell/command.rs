@@ -49,7 +49,7 @@ pub(super) enum ShellCommand {
     /// Connect sites through a hub, with a commit of its own.
     #[command(subcommand)]
     Peer(crate::args::PeerCommand),
-    /// Add or remove a WireGuard user, with a commit of its own.
+    /// Add or remove a VPN user, with a commit of its own.
     #[command(subcommand)]
     Tunnel(crate::tunnel::TunnelCommand),
     /// Add an object to the candidate: add port-forward web public-port 443 server 192.0.2.10.

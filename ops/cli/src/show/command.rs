@@ -545,7 +545,7 @@ Examples:
     ///
     /// Columns:
     ///   - Tunnel: Its name.
-    ///   - Protocol: `wireguard` or `ipsec`.
+    ///   - Protocol: `wireguard`, `ipsec`, `ikev2-server`, `openvpn-server` or `openvpn-client`.
     ///   - State: The state and its reason (see tunnels.md). A tunnel is `partial` if only some of its sites are down.
     ///   - Node: The node that runs it.
     ///   - Addresses: The router's addresses inside the tunnel.
@@ -649,7 +649,7 @@ Examples:
     /// Show the HTTPS certificates, or print the one that clients must trust
     ///
     /// Each of the node's addresses has a certificate (see web.md), with its expiry and fingerprint. The
-    /// source is `shared`, `node`, `custom` or `none`. The REST path is `/api/v1/system/certificate`.
+    /// source is `shared`, `custom` or `none`. The REST path is `/api/v1/system/certificate`.
     ///
     /// Columns:
     ///   - SHA-256: The fingerprint that a browser shows for that address.

@@ -76,7 +76,7 @@ impl View for DrillReply {
         let went = if self.played_dead {
             format!(
                 "Node {node} simulated a failure, and node {to} took over after {taken}: this is the \
-                 expected outage if node {node} fails.\n\
+                 expected outage if its process hangs.\n\
                  Forwarding was not interrupted. Node {to} was active for {away}; failback took {returned}.\n"
             )
         } else {

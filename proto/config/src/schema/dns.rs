@@ -24,14 +24,14 @@ section! {
 
     /// The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.
     DNS = container("dns") {
-        /// An upstream resolver; by default those of the interfaces with dhcp v4.
+        /// An upstream resolver; by default those that the uplinks lease.
         DNS_SERVER = leaf("server", Kind::Address).repeatable();
         DNS_TLS_SERVER => tls_servers: Vec<DnsTlsServer>;
         /// Whether the forwarder validates the answers of the upstream resolvers, which must support DNSSEC.
         DNSSEC = flag("dnssec").default("false").since(ClusterVersion::V18) => validates_dnssec: bool;
         /// A key that DNSSEC trusts; repeat the line for several. One for the zone "." replaces those of the public root.
         TRUST_ANCHOR = leaf("trust-anchor", Kind::TrustAnchor).repeatable().since(ClusterVersion::V18) => trust_anchors: Vec<String>;
-        /// Whether private addresses are removed from the answers for names outside all domains and records here.
+        /// Whether private addresses are removed from the answers for names outside all domains and records here. A server inside the site turns this off.
         REBIND_PROTECTION = flag("rebind-protection").default("true").since(ClusterVersion::V18) => refuses_private_answers: bool;
         DNS_BLOCK_LIST => block_lists: Vec<DnsBlockList>;
         DNS_DOMAIN;
