@@ -34,7 +34,9 @@ impl TrafficLoad {
     pub(crate) fn start(pair: &Pair, connections: u32) -> Result<Self> {
         let server = EchoServer::start(&pair.network.server, ECHO_PORT)?;
         let target = SocketAddr::from((SERVER, ECHO_PORT));
-        let udp = UdpProbe::start(&pair.network.client, target, Duration::from_millis(5))?;
+        let (interval, extra_time) = (Duration::from_millis(5), crate::detection::load_duration()?);
+        let udp =
+            UdpProbe::start_with_extra_time(&pair.network.client, target, interval, extra_time)?;
         let mut load = Self {
             tcp: Vec::new(),
             udp,

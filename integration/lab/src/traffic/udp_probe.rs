@@ -27,7 +27,7 @@ const PAYLOAD_ID_PREFIX: u64 = 0x7461_6e64_656d_0000;
 /// The size of a probe's payload: an 8-byte probe identifier and an 8-byte sequence number.
 const PAYLOAD_BYTES: usize = 16;
 
-/// The maximum duration of a probe, which sizes its timeline.
+/// The usual maximum duration of a probe, which sizes its timeline.
 const MAX_PROBE_RUN_TIME: Duration = Duration::from_mins(15);
 
 /// Sends numbered UDP datagrams to an echo server at a constant rate and records the replies. Stops on drop.
@@ -46,6 +46,16 @@ impl UdpProbe {
         target: SocketAddr,
         interval: Duration,
     ) -> Result<Self, TrafficError> {
+        Self::start_with_extra_time(host, target, interval, Duration::ZERO)
+    }
+
+    /// Like [`Self::start`], for a probe that may run for `extra_time` beyond the usual 15 minutes.
+    pub fn start_with_extra_time(
+        host: &Host,
+        target: SocketAddr,
+        interval: Duration,
+        extra_time: Duration,
+    ) -> Result<Self, TrafficError> {
         let open = || -> io::Result<(u16, UdpSocket, UdpSocket)> {
             let any: SocketAddr = if target.is_ipv4() {
                 ([0; 4], 0).into()
@@ -61,7 +71,7 @@ impl UdpProbe {
         };
         let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
         let payload_id = PAYLOAD_ID_PREFIX | u64::from(port);
-        let probes = MAX_PROBE_RUN_TIME.as_nanos() / interval.as_nanos().max(1);
+        let probes = (MAX_PROBE_RUN_TIME + extra_time).as_nanos() / interval.as_nanos().max(1);
         let timeline = Arc::new(ProbeTimeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
