@@ -81,6 +81,7 @@ TABLES["forwarding"] = [
         Row("TC, time per packet, ns", "*, 128 sessions, TC", "≤ 0.5×", "Linux", details("net_ns", "peer_net_ns")),
         Row("The same beyond a bare redirect, ns", "*, 128 sessions, TC", "≤ 0.5×", "Linux", details("beyond_redirect_ns", "peer_beyond_redirect_ns")),
         Row("TC, 1,000,000 sessions, kpps", "*, 1000000 sessions, TC", "≥ 1×", "Linux", scale=KILO),
+        Row("TC, 1,000,000 sessions, time per packet, ns", "*, 1000000 sessions, TC", "≤ 0.5×", "Linux", details("net_ns", "peer_net_ns")),
         *with_flowtable(Row("XDP, 128 sessions, kpps", "*, 128 sessions", "≥ 6×", "Linux", scale=KILO, headline="The same on a card with native XDP, kpps")),
         *with_flowtable(Row("XDP, 1,000,000 sessions, kpps", "*, 1000000 sessions", "≥ 4×", "Linux", scale=KILO, headline="The same with XDP and 1,000,000 sessions, kpps")),
     ]),
@@ -91,6 +92,7 @@ TABLES["clients"] = [
         *with_flowtable(client("iperf3, Mbit/s", "≥ 1×")),
         bridge("iperf3, Mbit/s"),
         *with_flowtable(client("wrk keep-alive, requests/s", "≥ 1×")),
+        bridge("wrk keep-alive, requests/s"),
         client("wrk new connections against one router, requests/s", "≥ 1×"),
         bridge("wrk new connections, requests/s"),
         *with_flowtable(client("wrk new connections, requests/s", "≥ 1.2×", LINUX_PAIR)),
@@ -101,6 +103,7 @@ TABLES["clients"] = [
         *with_flowtable(client("MTU-sized frames, iperf3, Mbit/s", "≥ 1×")),
         bridge("MTU-sized frames, iperf3, Mbit/s"),
         *with_flowtable(client("MTU-sized frames, wrk keep-alive, requests/s", "≥ 1×")),
+        bridge("MTU-sized frames, wrk keep-alive, requests/s"),
     ]),
 ]
 
