@@ -275,6 +275,7 @@ impl ChainRouter {
             text,
             "config authority name lab\nconfig authority tenant lan name lan\n\
              config authority service files address 203.0.113.0/24\nconfig authority service files scope public\n\
+             config authority service files access-policy 0.0.0.0/0 permission allow\n\
              {router} service-route files service-name files\n{router} service-route files {delivery}\n\
              {router} node {name} session-processor-mode manual\n{router} node {name} session-processor-count 1\n\
              {router} routing default-instance static-route {} 1 next-hop 198.51.100.{remote}",
