@@ -24,13 +24,13 @@ from browser import (
     visit,
 )
 from playwright.sync_api import expect
-from setup_site import run, run_steps, shoot, start
+from setup_site import run, run_steps, shoot, start, tandem
 
 MAX_CLICKS = 6
 COUNT_CLICKS = "() => { document.onpointerdown = () => void sessionStorage.clicks++; }"
 LAN, LAN_IP = [], "192.0.2.100"
 RESERVED_IP, LISTED_IP, NEW_WAN_IP = "198.19.30.20", "203.0.113.66", "203.0.113.7"
-SECOND_IP = "198.19.30.21"
+SECOND_IP, ROUTED_IP = "198.19.30.21", "198.19.40.5"
 MARKUP = '<img/src=x><b>"tv"</b>'
 LEASE_HOOK = """#!/bin/sh
 [ "$1" = bound ] || exit 0
@@ -183,6 +183,32 @@ def trace_and_unblock(page):
     lab.until("the Internet", lambda: source_seen(GUEST, SERVER_IP))
 
 
+def block_a_client_behind_a_router(page):
+    route = f"config authority router pair routing default-instance static-route 198.19.40.0/24 1 next-hop {RESERVED_IP}\n"
+    Path("routed.conf").write_text(tandem("show config")["text"] + route)
+    tandem("configure commit routed.conf")
+    run(GUEST, f"ip address add {ROUTED_IP}/32 dev lan0")
+    run(GUEST, f"ip route add {LISTED_IP} via 198.19.30.1 src {ROUTED_IP}")
+    visit(page, "Overview")
+    press(page, "Add port forward…")
+    submit(page, "forward-routed", {"Name": "routed", "Public port": "81", "Server address": ROUTED_IP, "Server port": "8080"})
+
+    def passing():
+        return [bool(source_seen(GUEST, LISTED_IP)), bool(source_seen(SERVER, WAN_IP, 81))]
+
+    lab.until("both directions", lambda: all(passing()))
+    visit(page, "Clients")
+    press(row(page, "Clients", ROUTED_IP), "Block…")
+    submit(page, "block-routed", {})
+    assert passing() == [False, False]
+    assert source_seen(GUEST, SERVER_IP)
+    press(row(page, "Clients", ROUTED_IP), "Unblock…")
+    submit(page, "unblock-routed", {})
+    lab.until("both directions again", lambda: all(passing()))
+    assert "Block" not in tandem("show config")["text"]
+    run(GUEST, f"ip address delete {ROUTED_IP}/32 dev lan0")
+
+
 @task
 def block_a_list(page):
     lab.until("the listed host", lambda: source_seen(LAN, LISTED_IP))
@@ -290,6 +316,7 @@ TASKS = [
     allow_one_host_to_one_port,
     block_a_host,
     trace_and_unblock,
+    block_a_client_behind_a_router,
     block_a_list,
     change_the_wan_address,
     roll_back,

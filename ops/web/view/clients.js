@@ -24,19 +24,19 @@ function trace(client) {
   tell(`Trace from ${labelOf(client)}`, traceCard((path, body) => post(node ? `${path}?${new URLSearchParams({ node })}` : path, body), client.address));
 }
 
-/** @type {(clients: Data[]) => Promise<Data[]>} Gives each its `host`, and the `rule` that blocks its address. */
+/** @type {(clients: Data[]) => Promise<Data[]>} Gives each its `host`, and the address `set` that blocks it. */
 async function addObjects(clients) {
   const find = async (/** @type {string} */ kind, /** @type {string[]} */ values) => (values.length > 0 && may("config-read") ? (await listObjects(kind, { values, limit: 1000 })).objects : []);
-  const [hosts, rules] = await Promise.all([find("host", clients.flatMap((it) => it.mac ?? [])), find("rule", clients.map((it) => it.address))]);
+  const [hosts, sets] = await Promise.all([find("host", clients.flatMap((it) => it.mac ?? [])), find("address-set", clients.map((it) => it.address))]);
   return clients.map((client) => ({
     ...client,
     host: hosts.find((it) => it.fields["mac-address"].split(", ").includes(client.mac)),
-    rule: rules.find(({ fields }) => fields.source?.split(", ").includes(client.address) && fields.destination === "!router" && fields.action !== "allow" && fields.enabled === "true" && !fields.protocol),
+    set: sets.find(({ fields }) => fields.blocked === "everywhere" && fields.addresses?.split(", ").includes(client.address)),
   }));
 }
 
 /** @param {Data} client */
-const isBlocked = ({ host, rule }) => host?.fields.blocked === "true" || Boolean(rule);
+const isBlocked = ({ host, set }) => host?.fields.blocked === "true" || Boolean(set);
 
 /** @param {View} view @param {Data} client @param {Record<string, string>} proposal */
 function hostForm(view, { host, name, mac }, proposal) {
@@ -44,21 +44,22 @@ function hostForm(view, { host, name, mac }, proposal) {
   return objectForm(view, "host", host, { ...(!host && identity), ...proposal });
 }
 
-/** @param {View} view @param {Data} client Without a MAC address, a rule can name only the present addresses. */
+/** @param {View} view @param {Data} client Without a MAC address, a set can name only the present addresses. */
 function block(view, client) {
-  const rule = { action: "reject", source: [client.address, ...client.other_addresses].join(", "), destination: "!router", description: `Block ${client.name ?? client.address}` };
-  return client.mac ? hostForm(view, client, { blocked: "true" }) : objectForm(view, "rule", undefined, rule);
+  if (client.mac) return hostForm(view, client, { blocked: "true" });
+  const name = `client-${client.address.replace(/\W+/g, "-")}`.replace(/-$/, "");
+  return objectForm(view, "address-set", undefined, { name, addresses: [client.address, ...client.other_addresses].join(", "), blocked: "everywhere" });
 }
 
 /** @param {View} view @param {Data} client */
 function unblock(view, client) {
   if (client.host?.fields.blocked === "true") return hostForm(view, client, { blocked: "false" });
   /** @type {Item} */
-  const rule = client.rule;
-  const source = rule.fields.source.split(", ").filter((it) => ![client.address, ...client.other_addresses].includes(it));
-  const [title, action] = [`Unblock ${labelOf(client)}`, /** @type {"edit" | "delete"} */ (source.some((it) => !it.startsWith("!")) ? "edit" : "delete")];
-  const save = async () => void (await changeObject("rule", action, { ...rule, fields: { source: source.join(", ") } }, title));
-  return formDialog(view, title, save, h("p", `Removes the host from rule ${rule.name}.`));
+  const set = client.set;
+  const others = set.fields.addresses.split(", ").filter((it) => ![client.address, ...client.other_addresses].includes(it));
+  const [title, action] = [`Unblock ${labelOf(client)}`, /** @type {"edit" | "delete"} */ (others.length > 0 || set.fields.url ? "edit" : "delete")];
+  const save = async () => void (await changeObject("address-set", action, { ...set, fields: { addresses: others.join(", ") } }, title));
+  return formDialog(view, title, save, h("p", action === "edit" ? `Removes the client from address set ${set.name}.` : `Deletes address set ${set.name}.`));
 }
 
 /** @param {View} view Its argument is the initial filter. */
