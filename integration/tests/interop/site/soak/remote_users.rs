@@ -28,6 +28,8 @@ use crate::tunnels::radius;
 
 const USER: &str = "ann";
 const LOGIN_TIMEOUT_S: u32 = 3;
+/// An OpenVPN server reports a refusal only in reply to a `PUSH_REQUEST`, which a client sends after 1 s and again after 6 s.
+const PUSH_REPLY_TIMEOUT_S: u32 = 8;
 const WRONG_LOGIN_INTERVAL: Duration = Duration::from_secs(3);
 /// An IKEv2 device notices a takeover only by its own liveness check. This one logs in again after so many failures in a row.
 const FAILURES_BEFORE_NEW_LOGIN: u32 = 3;
@@ -170,10 +172,16 @@ impl Profile {
         Client::new(WRONG_LOGIN_INTERVAL, move || {
             fs::write(&log, "")?;
             let (mut process, start) = (self.start_openvpn()?, wait::monotonic_now());
-            while process.try_wait()?.is_none()
-                && elapsed_since(start).as_secs() < u64::from(LOGIN_TIMEOUT_S)
+            let mut timeout_s = LOGIN_TIMEOUT_S;
+            while process.try_wait()?.is_none() && elapsed_since(start).as_secs() < timeout_s.into()
             {
                 std::thread::sleep(Duration::from_millis(100));
+                if process
+                    .log_tail(usize::MAX)
+                    .contains("Peer Connection Initiated")
+                {
+                    timeout_s = PUSH_REPLY_TIMEOUT_S;
+                }
             }
             let text = process.log_tail(usize::MAX);
             ensure!(!text.contains(CONNECTED), wrong_password_accepted());
